@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use signpost_client::types::MissingBroker;
 use signpost_client::{CallError, WatchError};
-use signpost_producer::DecompressError;
+use signpost_producer::{DecompressError, MessageQueue};
 use signpost_remoting::InvokeError;
 use signpost_remoting::message::has_legal_characters;
 
@@ -51,6 +51,9 @@ pub enum Error {
     /// The name cluster has changed the topic, but these brokers have not yet. It tells them again when they are back.
     #[error("the change has not reached all brokers yet: {}", reasons(.0))]
     MissingBrokers(Vec<MissingBroker>),
+    /// Messages of this queue were finished, but the consumer could no longer store that. They will come again.
+    #[error("the lock or the broker of {0} was lost before its progress was stored")]
+    ProgressNotStored(MessageQueue),
     /// The body of a message cannot be decompressed.
     #[error(transparent)]
     Body(#[from] DecompressError),

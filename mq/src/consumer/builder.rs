@@ -252,6 +252,7 @@ impl ConsumerBuilder {
             runtime: tokio::runtime::Handle::current(),
             held: Mutex::default(),
             left: Mutex::default(),
+            unstored: Mutex::default(),
             stop: CancellationToken::new(),
             client,
             settings,

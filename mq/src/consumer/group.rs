@@ -115,7 +115,8 @@ impl Consumer {
     /// other members take over at once.
     ///
     /// # Errors
-    /// The progress of a queue could not be stored. Its last messages will be delivered again.
+    /// The progress of a queue could not be stored, now or when the queue left the routes. Its last messages will be
+    /// delivered again.
     pub async fn close(self) -> Result<(), Error> {
         drop(self.stop);
         unwound(self.task.await)

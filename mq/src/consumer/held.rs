@@ -1,6 +1,6 @@
 //! A queue that this consumer holds: the state that its task and the program share.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::{pending, poll_fn};
 use std::sync::{Arc, Mutex};
 
@@ -32,6 +32,8 @@ pub(super) struct Shared {
     pub(super) held: Mutex<BTreeMap<MessageQueue, Arc<HeldQueue>>>,
     /// The marks of queues that were given up. A queue that has left the routes may come back with other messages.
     pub(super) left: Mutex<BTreeMap<MessageQueue, Marks>>,
+    /// The queues that were given up with progress that is not stored, until a member reads them again.
+    pub(super) unstored: Mutex<BTreeSet<MessageQueue>>,
     pub(super) ready: mpsc::UnboundedSender<Arc<HeldQueue>>,
     /// Cancelled when the consumer is closed or dropped.
     pub(super) stop: CancellationToken,
@@ -129,6 +131,8 @@ pub(super) enum Awaited {
 #[derive(Default)]
 pub(super) struct State {
     pub(super) window: Window<Received>,
+    /// The progress that was stored last, or from which the reading has begun.
+    pub(super) stored: i64,
     /// Whether the window has an offset. It has none at first, and after another member has had the lock.
     pub(super) has_offset: bool,
     /// Whether the window was compared with the stored progress since the lock was last in doubt.
@@ -157,7 +161,7 @@ impl State {
     /// Goes on from an offset, whatever was pulled or stored before.
     pub(super) fn seek(&mut self, offset: i64) {
         self.window.restart(offset);
-        (self.has_offset, self.is_current) = (true, true);
+        (self.has_offset, self.is_current, self.stored) = (true, true, offset);
         (self.marks, self.has_looked_back) = (None, false);
         self.interrupt();
     }
@@ -281,8 +285,10 @@ impl HeldQueue {
 
     pub(super) async fn store(&self, offset: i64) -> Result<(), Error> {
         match &self.shared.file {
-            Some(file) => file.store(&self.queue, offset).await,
-            None => self.calls()?.store(offset).await,
+            Some(file) => file.store(&self.queue, offset).await?,
+            None => self.calls()?.store(offset).await?,
         }
+        lock(&self.state).stored = offset;
+        Ok(())
     }
 }

@@ -80,7 +80,8 @@ impl Member {
         // A broker that misses this sees the connection close.
         join_all(self.joined.keys().map(|address| brokers.call(address, leave.clone()))).await;
         brokers.close();
-        outcome
+        let unstored = lock(&self.shared.unstored).pop_first();
+        outcome.and(unstored.map(Error::ProgressNotStored).map_or(Ok(()), Err))
     }
 
     async fn follow_changes(&mut self, started: oneshot::Sender<Result<(), Error>>) {
@@ -180,9 +181,11 @@ impl Member {
         }
         self.at_start.retain(|queue| routed.contains(queue));
         // From now on it is for the member that has a queue to notice what happens to it.
-        lock(&shared.left).retain(|queue, _| {
+        let has_no_other_holder = |queue: &MessageQueue| {
             ours.contains(queue) || !routed.contains(queue) || unknown.contains(&*queue.topic)
-        });
+        };
+        lock(&shared.left).retain(|queue, _| has_no_other_holder(queue));
+        lock(&shared.unstored).retain(has_no_other_holder);
         for held in shared.queues() {
             if !ours.remove(&*held.queue) && !unknown.contains(&*held.queue.topic) {
                 held.stop.cancel();

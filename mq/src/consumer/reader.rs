@@ -76,6 +76,10 @@ async fn give_up(held: &Arc<HeldQueue>, is_idle: bool) -> Result<(), Error> {
     }
     let stored = match held.store_progress().await {
         Err(error) if error.code() == Some(response::TOPIC_NOT_EXIST) => Ok(()),
+        failed @ (Ok(None) | Err(_)) if held.with(|now| now.window.progress() > now.stored) => {
+            lock(&held.shared.unstored).insert(MessageQueue::clone(&held.queue));
+            failed.and(Err(Error::ProgressNotStored(MessageQueue::clone(&held.queue))))
+        }
         other => other.map(drop),
     };
     if let Some(marks) = held.with(|state| state.marks) {
@@ -209,8 +213,9 @@ async fn begin(held: &Arc<HeldQueue>, request: &RequestToken) -> Result<(), Erro
         if !state.has_offset || offset > state.window.progress() {
             state.window.restart(offset);
         }
-        (state.has_offset, state.is_current) = (true, true);
+        (state.has_offset, state.is_current, state.stored) = (true, true, offset);
     });
+    lock(&held.shared.unstored).remove(&*held.queue);
     Ok(())
 }
 

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use signpost_client::RouteTable;
-use signpost_mq::{Client, Message, StartFrom};
-use signpost_testkit::wait::{PATIENCE, until, until_within};
+use signpost_mq::{Client, Message, QueueStatus, StartFrom};
+use signpost_testkit::wait::{PATIENCE, until, until_true, until_within};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::settings;
@@ -239,4 +239,31 @@ async fn members_go_back_to_where_the_new_master_has_other_messages() {
     copied.commit().await.expect("stored");
     puller.commit().await.expect("stored");
     program::gets(&mut program::member(&mq, "pull", TOPIC).await, &new).await;
+}
+
+/// With the HTTP API the queue leaves the routes, and is given up. With a `namesrvAddr` it stays, without its lock.
+#[tokio::test]
+async fn close_fails_if_an_ordered_member_could_not_store_its_progress() {
+    let (cluster, mut broker) = Cluster::with_broker(settings()).await;
+    let http = program::connect(&cluster.namesrv()).await;
+    let polling = program::connect(&cluster.namesrv_addr()).await;
+    program::topic_with(&http, TOPIC, &["one"]).await;
+    let mut members = Vec::new();
+    for (group, mq) in [("unrouted", &http), ("unlocked", &polling), ("idle", &polling)] {
+        let builder = mq.consumer(group).subscribe(TOPIC, "*").ordered().leave_retries();
+        let mut member = builder.commit_interval(PATIENCE * 100).start().await.expect("started");
+        let delivery = program::next(&mut member).await;
+        if group == "idle" {
+            delivery.release()
+        } else {
+            delivery.ack()
+        }
+        members.push((group, member));
+    }
+    broker.kill();
+    for (group, member) in members {
+        let is_lost = |held: &QueueStatus| held.progress.is_none() && group != "unrouted";
+        until_true(group, || member.queues().iter().all(is_lost)).await;
+        assert_eq!(member.close().await.is_ok(), group == "idle", "{group}");
+    }
 }
