@@ -25,6 +25,8 @@ pub struct PullConsumer {
     shared: Arc<Shared>,
     inbox: Inbox,
     readers: BTreeMap<MessageQueue, JoinHandle<Result<(), Error>>>,
+    /// The topics whose routes may be watched, including those of former and of failed assignments.
+    watched: BTreeSet<String>,
     _ends_readers: DropGuard,
 }
 
@@ -37,7 +39,7 @@ impl fmt::Debug for PullConsumer {
 impl PullConsumer {
     pub(super) fn new(shared: Arc<Shared>, inbox: Inbox) -> Self {
         let _ends_readers = shared.stop.clone().drop_guard();
-        Self { shared, inbox, readers: BTreeMap::new(), _ends_readers }
+        Self { shared, inbox, readers: BTreeMap::new(), watched: BTreeSet::new(), _ends_readers }
     }
 
     /// Reads these queues from now on, and no others: see [`Client::queues`](crate::Client::queues). A queue that is new
@@ -51,6 +53,14 @@ impl PullConsumer {
     ) -> Result<(), Error> {
         let (shared, queues) = (&self.shared, BTreeSet::from_iter(queues));
         let topics: BTreeSet<&str> = queues.iter().map(|queue| &*queue.topic).collect();
+        // Topics leave the watch only when another one enters it. So the table that is awaited below no longer has
+        // them, and a later call does not find an outdated route there.
+        if topics.iter().any(|topic| !shared.routes.routes().routes.contains_key(*topic)) {
+            let needed = self.readers.keys().chain(&queues).map(|queue| queue.topic.clone());
+            let former = std::mem::replace(&mut self.watched, needed.collect());
+            former.difference(&self.watched).for_each(|topic| shared.routes.remove(topic));
+        }
+        self.watched.extend(topics.iter().map(ToString::to_string));
         shared.client.add_to(&shared.routes, &Vec::from_iter(topics.iter().copied())).await?;
         let table = shared.routes.routes();
         let of_topic = |topic: &&str| Some(readable(topic, table.routes.get(*topic)?.as_ref()?));

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use signpost_client::RouteTable;
-use signpost_mq::{Client, Message, QueueStatus, StartFrom};
+use signpost_mq::{Client, Message, MessageQueue, QueueStatus, StartFrom};
 use signpost_testkit::wait::{PATIENCE, until, until_true, until_within};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -265,5 +265,17 @@ async fn close_fails_if_an_ordered_member_could_not_store_its_progress() {
         let is_lost = |held: &QueueStatus| held.progress.is_none() && group != "unrouted";
         until_true(group, || member.queues().iter().all(is_lost)).await;
         assert_eq!(member.close().await.is_ok(), group == "idle", "{group}");
+    }
+}
+
+#[tokio::test]
+async fn topics_that_are_not_assigned_do_not_count_against_the_limit() {
+    let cluster = Cluster::start(settings()).await;
+    let mq = program::connect(&cluster.namesrv()).await;
+    let mut consumer = mq.consumer("g").start_pull().await.expect("started");
+    let queue = |n| MessageQueue { topic: format!("t{n}"), broker_name: "b".into(), queue_id: 0 };
+    for topics in [0..600, 600..1200] {
+        let error = consumer.assign(topics.map(queue)).await.expect_err("they do not exist");
+        assert!(error.to_string().contains("no readable queue"), "{error}");
     }
 }
