@@ -4,10 +4,9 @@
 //! | --- | --- |
 //! | [`source`] | the messages: one many times, or a file's lines |
 //! | [`in_order`] | how messages with an order key are sent |
-//! | [`tally`], [`latency`] | what became of the sends, and how long they took |
+//! | [`tally`] | what became of the sends, and how long they took |
 
 mod in_order;
-mod latency;
 mod source;
 mod tally;
 
@@ -40,8 +39,8 @@ use crate::stop;
 
 /// Sends messages to a topic; brokers that allow it create it with the first message
 ///
-/// Exit codes: 0 all were sent, 1 some surely failed, 2 of some it is not known whether the
-/// broker has them, 64 wrong options.
+/// Exit codes: 0 all were sent, 1 some surely failed or it was stopped before the end, 2 of some
+/// it is not known whether the broker has them, 64 wrong options.
 #[derive(Debug, Args)]
 // Here --key is the key of a message.
 #[command(mut_arg("tls_key", |arg| arg.visible_alias(None::<&'static str>)))]
@@ -263,10 +262,16 @@ pub(crate) async fn run(options: &ProduceArgs, format: Format) -> Result<u8, Fai
     job.producer.close().await;
     let elapsed = job.begun.elapsed();
     job.progress.finish_and_clear();
+    let stopped_at = job.source.lock().await.0.lines_read().filter(|_| job.stop.is_cancelled());
+    if let Some((read, false)) = stopped_at {
+        let text =
+            format!("stopped after {read} messages were read: the rest of the input is not sent");
+        input = input.and(Err(io::Error::other(text)));
+    }
     let mut report = lock(&job.tally);
-    report.finish(count, elapsed);
+    report.finish(count.or(stopped_at.map(|(read, _)| read)), elapsed);
     output::answer(format, &*report, || report.to_string())?;
-    // That the input was bad does not make known what became of the messages before.
+    // That the input was bad or cut short does not make known what became of the messages before.
     let code = report.exit_code();
     input.map(|()| code).map_err(|error| Failure { code: code.max(FAILED), ..error.into() })
 }

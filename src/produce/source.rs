@@ -51,6 +51,12 @@ impl MessageSource {
         }
     }
 
+    /// How many messages were read from a file, and whether its end was reached. `None` means that there is no file.
+    pub(super) fn lines_read(&self) -> Option<(u64, bool)> {
+        let Self::Lines(lines) = self else { return None };
+        Some((lines.read, lines.is_at_end))
+    }
+
     /// The next `most` messages, fewer at the end; empty: there are no more.
     /// Fails when the file cannot be read, or a line is longer than a body may be. Then there are no more.
     pub(super) async fn next(&mut self, most: u64) -> io::Result<Vec<Message>> {
@@ -84,12 +90,15 @@ pub(super) struct Lines {
     encoding: Option<Encoding>,
     /// An error that is reported after the messages that were read before it.
     broken: Option<io::Error>,
+    /// How many messages were read, including those of a batch that was never completed.
+    read: u64,
+    is_at_end: bool,
 }
 
 impl Lines {
     fn of(input: impl AsyncRead + Send + Unpin + 'static, like: Message) -> Self {
         let reader = Box::new(BufReader::with_capacity(READ_BYTES, input));
-        Self { reader, like, encoding: None, broken: None }
+        Self { reader, like, encoding: None, broken: None, read: 0, is_at_end: false }
     }
 
     async fn take(&mut self, most: u64, only_ready: bool) -> io::Result<Vec<Message>> {
@@ -100,7 +109,10 @@ impl Lines {
             }
             match self.next().await {
                 Ok(Some(line)) if line.is_empty() => {}
-                Ok(Some(line)) => messages.push(Message { body: line.into(), ..self.like.clone() }),
+                Ok(Some(line)) => {
+                    self.read += 1;
+                    messages.push(Message { body: line.into(), ..self.like.clone() });
+                }
                 Ok(None) => break,
                 Err(error) => {
                     // What is left may begin within a line, which others would take for a message.
@@ -130,6 +142,7 @@ impl Lines {
             line = self.utf16(encoding).await?;
         }
         if line.is_empty() {
+            self.is_at_end = true;
             return Ok(None);
         }
         if line.pop_if(|last| *last == b'\n').is_some() {

@@ -1,4 +1,4 @@
-//! `signpost consume --group` and `signpost consumers`.
+//! `signpost consume --group`, `signpost consumers`, and a `signpost produce` that is stopped.
 
 use std::process::{Command, Stdio};
 
@@ -105,4 +105,20 @@ async fn another_topic_takes_neither_the_queues_nor_the_retries_of_a_group() {
     ended.says(&["unrelated", "are left alone, because it also reads orders"]);
     assert!(!ended.ok().contains("failing"));
     program::gets(&mut program::member(&mq, "billing", "orders").await, &["failing"]).await;
+}
+
+#[tokio::test]
+async fn a_stopped_produce_says_that_input_is_left() {
+    let (cluster, _broker) = Cluster::with_broker(settings()).await;
+    let mq = program::connect(&cluster.namesrv()).await;
+    program::create(&mq, "orders", 1, 1).await;
+    let (input, names) = (cluster.path("input"), cluster.namesrv());
+    std::fs::write(&input, "line\n".repeat(1000)).expect("written");
+    let line = format!("produce orders --rate 1 --input {} --namesrv {names}", input.display());
+    let mut producer = Process::command("produce", &line, &cluster.path("said"));
+    program::gets(&mut program::member(&mq, "g", "orders").await, &["line"]).await;
+    producer.terminate();
+    assert!(!producer.ended().await.success());
+    let said = producer.log();
+    assert!(said.contains("not tried") && said.contains("the rest of the input is not sent"));
 }
