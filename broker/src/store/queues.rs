@@ -85,7 +85,7 @@ impl Queue {
     }
 
     /// Makes an empty queue continue at this offset.
-    fn begin_at(&mut self, offset: i64) {
+    pub(super) fn begin_at(&mut self, offset: i64) {
         (self.min, self.written) = (offset, offset);
     }
 }

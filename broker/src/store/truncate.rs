@@ -123,11 +123,13 @@ impl Writer {
 impl Derived {
     fn rebuild_up_to(&self, end: u64) -> Result<(), StoreError> {
         let log_min = self.queues().log_min;
-        // A slave cannot write into the log where the queues end whose messages it has removed.
-        let ends = own::ends(&self.queues().ends_before(log_min));
+        // A slave cannot write into the log where the queues end whose messages it has removed. The cut may leave any
+        // queue without messages, so each one keeps its first offset.
+        let firsts: Vec<_> =
+            self.queues().all().map(|(topic, id, queue)| (topic.clone(), id, queue.min)).collect();
         self.clear(log_min).context("remove queues and index")?;
-        for record in &ends {
-            let _ = self.queues_mut().add(record);
+        for (topic, queue_id, first) in firsts.into_iter().filter(|(.., first)| *first > 0) {
+            self.queues_mut().ensure(&topic, queue_id).begin_at(first);
         }
         let mut on_batch = |batch: &[StoredMessage], batch_end: u64| match batch_end <= end {
             true => take_in(self, batch, batch_end, true),
