@@ -39,8 +39,8 @@ use crate::stop;
 
 /// Sends messages to a topic; brokers that allow it create it with the first message
 ///
-/// Exit codes: 0 all were sent, 1 some surely failed or it was stopped before the end, 2 of some
-/// it is not known whether the broker has them, 64 wrong options.
+/// Exit codes: 0 all were sent, 1 some surely failed or it was stopped before a file's end, 2 of
+/// some it is not known whether the broker has them, 64 wrong options.
 #[derive(Debug, Args)]
 // Here --key is the key of a message.
 #[command(mut_arg("tls_key", |arg| arg.visible_alias(None::<&'static str>)))]
@@ -263,7 +263,9 @@ pub(crate) async fn run(options: &ProduceArgs, format: Format) -> Result<u8, Fai
     let elapsed = job.begun.elapsed();
     job.progress.finish_and_clear();
     let stopped_at = job.source.lock().await.0.lines_read().filter(|_| job.stop.is_cancelled());
-    if let Some((read, false)) = stopped_at {
+    // A pipe may have no end, so that a signal is the normal way to finish.
+    let is_file = options.input.as_ref().is_some_and(|path| path.is_file());
+    if let Some((read, false)) = stopped_at.filter(|_| is_file) {
         let text =
             format!("stopped after {read} messages were read: the rest of the input is not sent");
         input = input.and(Err(io::Error::other(text)));
