@@ -28,11 +28,8 @@ async fn replicas_that_move_one_after_another_stay_one_cluster() {
     }
     // None of the addresses of the bootstrap is left, and each replica can lead.
     for id in cluster.ids() {
-        until("it leads", || async {
-            let (leader, _) = cluster.leader().await;
-            cluster.admin(leader).transfer_leadership(id).await
-        })
-        .await;
+        let leader = async || cluster.admin(cluster.leader().await.0);
+        until("it leads", async || leader().await.transfer_leadership(id).await).await;
     }
     cluster.same_everywhere("/v1/routes/topic", |seen| seen.status == 200).await;
     cluster.signpost("cluster status").await.ok();

@@ -14,7 +14,7 @@ const TTL: Duration = Duration::from_secs(5);
 #[tokio::test]
 async fn no_message_is_lost_when_the_name_leader_dies() {
     let (cluster, mut broker) = Cluster::with_broker(Settings::ttl(TTL)).await;
-    let epoch = epoch(&cluster).await;
+    let epoch = listed(&cluster.client()).await[0].epoch;
 
     let line = "produce orders --count 1500 --rate 500 --send-timeout 10s -o json";
     let (leader, _) = cluster.leader().await;
@@ -28,7 +28,7 @@ async fn no_message_is_lost_when_the_name_leader_dies() {
     assert_eq!((&report["failed"], &report["unknown"]), (&0.into(), &0.into()), "{report}");
 
     cluster.start_replica(leader).await;
-    assert_eq!(self::epoch(&cluster).await, epoch, "it registered once");
+    assert_eq!(listed(&cluster.client()).await[0].epoch, epoch, "it registered once");
     broker.says(": registered ").await;
     let log = broker.log();
     assert_eq!(log.lines().filter(|line| line.contains(": registered ")).count(), 1, "{log}");
@@ -39,8 +39,4 @@ async fn no_message_is_lost_when_the_name_leader_dies() {
     let log_id = signpost_broker::log_id(&dir).expect("its identity");
     let stored = read_all(&dir, log_id).expect("a sound log").len();
     assert!(stored >= 1500, "{stored} are stored");
-}
-
-async fn epoch(cluster: &Cluster) -> u64 {
-    listed(&cluster.client()).await.first().expect("it is registered").epoch
 }

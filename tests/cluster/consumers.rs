@@ -128,10 +128,8 @@ async fn tls_works_with_a_token_and_with_a_signing_key() {
         (urls, Options { token, ..anonymous.clone() }),
         (cluster.namesrv_addr(), Options { signing_key, ..anonymous.clone() }),
     ] {
-        until("strangers are refused", || async {
-            Client::connect(&addresses, anonymous.clone()).await.err().ok_or("connected")
-        })
-        .await;
+        let connect = || Client::connect(&addresses, anonymous.clone());
+        until("strangers are refused", async || connect().await.err().ok_or("connected")).await;
         let mq = until("it connects", || Client::connect(&addresses, options.clone())).await;
         let message = Message::new("orders", addresses.clone());
         program::producer(&mq).send(&message).await.expect("sent");

@@ -130,7 +130,7 @@ async fn an_expiry_left_by_a_dead_leader_never_removes_who_was_renewed_since() {
     const TTL: Duration = Duration::from_millis(800);
     const ROUNDS: u64 = 16;
     let cluster = Cluster::start(Settings::ttl(TTL).scan_every(SCAN)).await;
-    let (mut renewed, mut refused) = (0, 0);
+    let mut renewed = 0;
     for round in 1..=ROUNDS {
         let (leader, followers) = cluster.roles().await;
         let name = format!("broker-{round}");
@@ -148,12 +148,10 @@ async fn an_expiry_left_by_a_dead_leader_never_removes_who_was_renewed_since() {
         followers.iter().for_each(|follower| cluster.resume(*follower));
 
         let client = cluster.client().with_timeout(TTL * 10);
-        match renewed_or_gone(&client, &name, epoch, TTL).await {
-            true => renewed += 1,
-            false => refused += 1,
-        }
+        renewed += u64::from(renewed_or_gone(&client, &name, epoch, TTL).await);
         cluster.start_replica(leader).await;
     }
+    let refused = ROUNDS - renewed;
     eprintln!("{ROUNDS} leaders died at it: {renewed} heartbeats acknowledged, {refused} refused");
     assert!(renewed > 0 && refused > 0, "{renewed} and {refused}: never at the edge");
 }

@@ -34,7 +34,6 @@ async fn a_killed_leader_is_replaced_in_time_and_nothing_is_lost() {
         let (leader, followers) = cluster.roles().await;
         let before = format!("before-{round}");
         register(&cluster.client(), &before, &["topic"], (1, 1)).await.expect("a write before");
-        acknowledged.push(before);
         cluster.converged().await;
         let survivors = followers.map(|id| cluster.http(id));
         let readers = Load::start(2, move |survivor, _| async move {
@@ -58,7 +57,7 @@ async fn a_killed_leader_is_replaced_in_time_and_nothing_is_lost() {
                 eprintln!("---- replica {id}\n{}", cluster.log(id).split_at(length).1);
             }
         }
-        acknowledged.push(after);
+        acknowledged.extend([before, after]);
 
         local_reads += readers.stop().await.len();
         cluster.start_replica(leader).await;

@@ -174,14 +174,12 @@ async fn a_former_master_that_refuses_its_notice_is_logged_and_does_not_keep_the
 #[tokio::test]
 async fn closed_connections_and_lost_replicas_replace_no_master_that_lives() {
     let cluster = upgraded().await;
-    let (leader, _) = cluster.leader().await;
-    let proxy = Proxy::start(&[cluster.remoting(cluster.others(leader)[0])]).await;
+    let (leader, [follower, _]) = cluster.roles().await;
+    let proxy = Proxy::start(&[cluster.remoting(follower)]).await;
     let first = started(1, &[proxy.address]).await;
     let _second = started(2, &cluster.name_servers()).await;
     first.set_in_sync(&[1, 2]).await;
-    let stays = || async {
-        assert_eq!(group(&cluster, "an answer", |_| true).await.master_epoch, 1);
-    };
+    let stays = async || assert_eq!(group(&cluster, "an answer", |_| true).await.master_epoch, 1);
     proxy.cut();
     throughout(Duration::from_secs(1), stays).await;
     cluster.kill(leader);

@@ -67,9 +67,8 @@ async fn a_silent_broker_goes_at_one_index_on_all_replicas_and_not_before_its_ti
     let both = cluster.same_everywhere("/v1/routes/shared", |_| true).await.ok();
     assert_eq!(both.json()["brokerDatas"].as_array().map(Vec::len), Some(2));
 
-    let gone = cluster
-        .same_everywhere("/v1/routes/own?consistency=local", |seen| seen.status == 404)
-        .await;
+    let own = "/v1/routes/own?consistency=local";
+    let gone = cluster.same_everywhere(own, |seen| seen.status == 404).await;
     let since = (invoked.elapsed(), acknowledged.elapsed());
     assert!(since.0 >= TTL, "claim 7: gone {:?} after it was registered", since.0);
     eprintln!("ttl {TTL:?}: gone everywhere {:?} after its acknowledgement", since.1);

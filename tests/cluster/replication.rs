@@ -11,6 +11,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use itertools::Itertools as _;
 use signpost_client::ReadMode;
 use signpost_remoting::{Client, ClientOptions, DialTls, RemotingCommand, request, response};
 use signpost_testkit::needs;
@@ -42,12 +43,9 @@ async fn pair_under(settings: Settings, options: &str) -> (Cluster, Member, Memb
 
 /// Asks until the answer is a success, and waits for each answer. So nothing is stored twice on a busy machine.
 async fn once(client: &Client, broker: SocketAddr, asked: RemotingCommand) {
-    until("a request succeeds", || async {
-        let answer = client.invoke(&broker.to_string(), asked.clone(), STEP_WITHIN).await;
-        let answer = answer.expect("an answer");
-        if answer.code == response::SUCCESS { Ok(()) } else { Err(refusal(&answer)) }
-    })
-    .await;
+    let to = broker.to_string();
+    let ask = async || Ok::<_, ()>(client.invoke(&to, asked.clone(), STEP_WITHIN).await.unwrap());
+    until_seen("a request succeeds", ask, |answer| answer.code == response::SUCCESS).await;
 }
 
 async fn bodies(client: &Client, broker: SocketAddr, topic: &str) -> Result<Vec<String>, String> {
@@ -57,12 +55,9 @@ async fn bodies(client: &Client, broker: SocketAddr, topic: &str) -> Result<Vec<
 
 /// Waits until consumers of this broker get exactly these messages, some perhaps more than once.
 async fn serves(client: &Client, broker: SocketAddr, topic: &str, expected: &[&str]) {
-    until(&format!("{broker} serves {expected:?}"), || async {
-        let mut found = bodies(client, broker, topic).await?;
-        found.dedup();
-        if found == expected { Ok(()) } else { Err(format!("{found:?}")) }
-    })
-    .await;
+    let what = format!("{broker} serves {expected:?}");
+    let are_expected = |found: &Vec<String>| found.iter().dedup().eq(expected);
+    until_seen(&what, || bodies(client, broker, topic), are_expected).await;
 }
 
 /// Waits until a send is refused with these words, and returns the code.

@@ -39,10 +39,7 @@ async fn a_replica_on_an_older_copy_of_its_disk_catches_up_under_the_same_leader
     let local = format!("{KEY}?consistency=local");
     cluster.same_everywhere(&local, |seen| seen.text().contains("new")).await;
     cluster.converged().await;
-    assert_eq!(
-        cluster.leader().await,
-        led,
-        "a new leader would have sent it everything in any case"
-    );
+    let now = cluster.leader().await;
+    assert_eq!(now, led, "a new leader would have sent it everything in any case");
     cluster.until_logged(led.0, "a replica has lost log entries").await;
 }

@@ -123,9 +123,8 @@ async fn leaders_die(cluster: &Cluster) {
 /// One is left, which goes on answering.
 async fn quorum_is_lost(cluster: &Cluster, watch: &Watch) {
     let (leader, [other, left]) = cluster.roles().await;
-    for id in [leader, other] {
-        cluster.kill(id);
-    }
+    cluster.kill(leader);
+    cluster.kill(other);
     let answered = || watch.answers_of(cluster.remoting(left));
     let before = answered();
     sleep(QUORUM_LOST).await;

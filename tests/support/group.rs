@@ -84,10 +84,8 @@ impl Member {
 pub(crate) async fn led_by(cluster: &Cluster, master: SocketAddr, in_sync: usize) -> GroupEntry {
     let is_wanted = |group: &GroupEntry| {
         let members = || group.members.iter().filter(|member| member.in_sync && member.alive);
-        members().count() == in_sync
-            && members().any(|member| {
-                Some(member.id) == group.master && member.address == master.to_string()
-            })
+        let leading = members().find(|member| Some(member.id) == group.master);
+        members().count() == in_sync && leading.is_some_and(|it| it.address == master.to_string())
     };
     let what = format!("{master} is the master, and {in_sync} are in sync");
     cluster.group(STEP_WITHIN, &what, is_wanted).await

@@ -3,9 +3,8 @@
 /// The lines of a log that must not be there: warnings, errors and panics, except those with a fragment that
 /// is `allowed`.
 pub(crate) fn unexpected(log: &str, allowed: &[&str]) -> Vec<String> {
-    let is_bad = |line: &&str| {
-        line.contains(" WARN ") || line.contains(" ERROR ") || line.contains("panicked at")
-    };
+    let is_bad =
+        |line: &&str| [" WARN ", " ERROR ", "panicked at"].iter().any(|it| line.contains(it));
     let is_allowed = |line: &str| allowed.iter().any(|fragment| line.contains(fragment));
     log.lines().filter(is_bad).filter(|line| !is_allowed(line)).map(str::to_owned).collect()
 }

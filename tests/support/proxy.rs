@@ -66,11 +66,9 @@ async fn pass(
     from.set_nodelay(true)?;
     to.set_nodelay(true)?;
     let ((from_read, from_write), (to_read, to_write)) = (from.split(), to.split());
-    tokio::try_join!(
-        one_way(from_read, to_write, is_cut.clone()),
-        one_way(to_read, from_write, is_cut),
-    )?;
-    Ok(())
+    let there = one_way(from_read, to_write, is_cut.clone());
+    let back = one_way(to_read, from_write, is_cut);
+    tokio::try_join!(there, back).map(drop)
 }
 
 async fn one_way(

@@ -123,14 +123,12 @@ fn registering(
     broker: &ScriptedBroker,
 ) -> Load<Option<String>> {
     let tools = (client.clone(), cluster.name_servers(), broker.registration(0));
-    Load::with(tools, 3, |(client, servers, registration), server, _| {
-        async move {
-            // No answer is no refusal: brokers try again, too.
-            let answer = ask(&client, servers[server as usize], registration).await;
-            sleep(PAUSE).await;
-            let refusal = answer.ok().filter(|answer| answer.code == response::NO_PERMISSION);
-            refusal.and_then(|answer| answer.remark)
-        }
+    // No answer is no refusal: brokers try again, too.
+    Load::with(tools, 3, |(client, servers, registration), server, _| async move {
+        let answer = ask(&client, servers[server as usize], registration).await;
+        sleep(PAUSE).await;
+        let refusal = answer.ok().filter(|answer| answer.code == response::NO_PERMISSION);
+        refusal.and_then(|answer| answer.remark)
     })
 }
 

@@ -22,10 +22,8 @@ async fn an_edited_export_is_imported_into_another_cluster_with_one_replica_down
     let mut document = export(&cluster).await;
     let queues = json!({ "readQueueNums": 4, "writeQueueNums": 3, "perm": 6, "topicSysFlag": 0, "order": true });
     let kv = json!({ "test": { "größe/1 %": "two\nlines" } });
-    assert_eq!(
-        document,
-        json!({ "format": 1, "kv": kv, "topics": { "orders": { "broker-a": queues } } })
-    );
+    let topics = json!({ "orders": { "broker-a": queues } });
+    assert_eq!(document, json!({ "format": 1, "kv": kv, "topics": topics }));
     drop((broker, cluster));
 
     let mut cluster = Cluster::start(busy(Settings::default())).await;

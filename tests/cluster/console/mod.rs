@@ -117,10 +117,8 @@ impl Scene {
         browser.shows(&["orders broker-a, broker-b", " 1 topic", "Live"]).await;
         browser.click("Pause").await;
         self.cluster.signpost("topic create orders-2 --brokers broker-b").await.ok();
-        throughout(Duration::from_secs(1), async || {
-            assert!(!browser.text().await.expect("a page").contains("orders-2"));
-        })
-        .await;
+        let stays = async || assert!(!browser.text().await.expect("a page").contains("orders-2"));
+        throughout(Duration::from_secs(1), stays).await;
         browser.click("Resume").await;
         browser.shows(&["orders-2"]).await;
     }

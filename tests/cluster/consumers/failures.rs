@@ -253,10 +253,9 @@ async fn close_fails_if_an_ordered_member_could_not_store_its_progress() {
         let builder = mq.consumer(group).subscribe(TOPIC, "*").ordered().leave_retries();
         let mut member = builder.commit_interval(PATIENCE * 100).start().await.expect("started");
         let delivery = program::next(&mut member).await;
-        if group == "idle" {
-            delivery.release()
-        } else {
-            delivery.ack()
+        match group {
+            "idle" => delivery.release(),
+            _ => delivery.ack(),
         }
         members.push((group, member));
     }

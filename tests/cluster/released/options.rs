@@ -3,7 +3,7 @@
 //! A line of `options.txt` is a command with one option, and perhaps one value of that option, as the released program's
 //! `--help` has listed them.
 
-use std::collections::BTreeMap;
+use itertools::Itertools as _;
 
 use crate::support::program::signpost;
 
@@ -24,13 +24,10 @@ fn declared(help: &str) -> Vec<String> {
 
 #[tokio::test]
 async fn all_released_commands_options_and_values_are_there() {
-    let mut by_command: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-    for line in include_str!("options.txt").lines() {
-        let (command, option) = line.split_at(line.find("--").expect("an option"));
-        let command = command.trim_start_matches("signpost").trim_end();
-        by_command.entry(command).or_default().push(option);
-    }
-    for (command, mut missing) in by_command {
+    let lines = include_str!("options.txt").lines().map(|line| line.trim_start_matches("signpost"));
+    let options = lines.map(|line| line.split_at(line.find("--").expect("an option")));
+    for (command, mut missing) in options.into_group_map() {
+        let command = command.trim_end();
         let help = signpost(&format!("{command} --help"), &[]).await.ok();
         let declared = declared(&help);
         missing.retain(|option| !declared.iter().any(|declared| declared == option));

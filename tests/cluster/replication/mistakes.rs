@@ -7,6 +7,7 @@ use super::{Settings, client, once, pair, pair_under};
 use crate::support::calls::messages;
 use crate::support::group::{Member, TOPIC, led_by, send};
 use crate::support::patient::{STEP_WITHIN, until, until_seen};
+use crate::support::program::Ended;
 
 #[tokio::test]
 async fn a_member_says_that_its_ha_port_is_taken_and_that_its_master_has_another_mode() {
@@ -58,10 +59,8 @@ async fn explain_names_no_dead_master_as_a_target() {
     led_by(&cluster, master.address, 1).await;
     master.kill();
     let failure = async || cluster.signpost(&explain).await.result().err().ok_or("all is well");
-    let said = until_seen("the master is dead", failure, |ended| {
-        ended.code == 1 && ended.stdout.contains(TOPIC)
-    })
-    .await;
+    let is_it = |ended: &Ended| ended.code == 1 && ended.stdout.contains(TOPIC);
+    let said = until_seen("the master is dead", failure, is_it).await;
     said.exits(1, &["producers send to no broker"]);
     said.says(&["broker-a is still in the route, but its master"]);
 }

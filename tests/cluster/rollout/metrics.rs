@@ -9,7 +9,7 @@ use super::read;
 use crate::support::calls::{ask, client, done, messages};
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::http;
-use crate::support::patient::until;
+use crate::support::patient::{until, until_seen};
 use crate::support::scripted::ScriptedBroker;
 
 #[tokio::test]
@@ -77,9 +77,8 @@ async fn served() -> String {
     ] {
         until("the broker does it", || done(&client, broker, command.clone())).await;
     }
-    let of_replica = until("the replica has asked the others", || async {
-        let text = cluster.get(1, "/metrics").await.ok().text();
-        if text.contains("signpost_peer_round_trip_seconds{") { Ok(text) } else { Err(text) }
-    });
-    of_replica.await + &http::get(metrics, "/metrics").await.expect("an answer").ok().text()
+    let scrape = async || Ok::<_, ()>(cluster.get(1, "/metrics").await.ok().text());
+    let has_asked = |text: &String| text.contains("signpost_peer_round_trip_seconds{");
+    let of_replica = until_seen("the replica has asked the others", scrape, has_asked).await;
+    of_replica + &http::get(metrics, "/metrics").await.expect("an answer").ok().text()
 }

@@ -46,14 +46,11 @@ async fn use_keys(cluster: &Cluster, version: Version) {
 
         let write = ["updateKvConfig", "-s", "mqadmin", "-k", number, "-v", key[1]];
         let said = tool.try_call(&write).await;
-        let written = cluster.value("mqadmin", number).await;
-        match told {
-            None => assert_eq!(written.as_deref(), Some(key[1]), "{number}: {said:?}"),
-            Some(why) => {
-                assert_ne!(written.as_deref(), Some(key[1]), "{number} has written with {key:?}");
-                let is_told = ["CODE: 16", "access denied by Signpost: ", why];
-                assert!(is_told.iter().all(|part| said.err.contains(part)), "{number}: {said:?}");
-            }
+        let is_written = cluster.value("mqadmin", number).await.as_deref() == Some(key[1]);
+        assert_eq!(is_written, told.is_none(), "{number}, {key:?}: {said:?}");
+        if let Some(why) = told {
+            let is_told = ["CODE: 16", "access denied by Signpost: ", why];
+            assert!(is_told.iter().all(|part| said.err.contains(part)), "{number}: {said:?}");
         }
     }
 }

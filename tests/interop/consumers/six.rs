@@ -102,12 +102,10 @@ impl Stage<'_> {
             let of = |queue| journal.of(queue, from[queue]..from[queue] + count).ok_or(queue);
             match (0..QUEUES).map(of).collect() {
                 Ok(members) => return members,
-                Err(queue) => assert!(
-                    begun.elapsed() < PATIENCE * 5,
-                    "{}: queue {queue} is not read from {} on",
-                    journal.group,
-                    from[queue]
-                ),
+                Err(queue) if begun.elapsed() >= PATIENCE * 5 => {
+                    panic!("{}: queue {queue} is not read from {} on", journal.group, from[queue])
+                }
+                Err(_) => {}
             }
         }
     }
@@ -177,11 +175,10 @@ impl Stage<'_> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stock_broker_5_on_the_name_cluster_serves_the_program_and_mixed_groups_of_six() {
     let Some(mut cluster) = start_cluster().await else { return };
+    let locks = format!("-Drocketmq.broker.rebalance.lockMaxLiveTime={FORGOTTEN_MS}");
     let mut broker = Broker::prepare(&mut cluster, Version::Five, "broker-a", 0)
         .with("channelExpiredTimeout", FORGOTTEN_MS)
-        .with_java_options(vec![format!(
-            "-Drocketmq.broker.rebalance.lockMaxLiveTime={FORGOTTEN_MS}"
-        )]);
+        .with_java_options(vec![locks]);
     broker.run().await;
     let mq = program::connect(&cluster.namesrv()).await;
     program::run(&mq, true).await;

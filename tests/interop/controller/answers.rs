@@ -9,7 +9,7 @@ use signpost_remoting::body::json;
 use signpost_remoting::{RemotingCommand, request};
 use signpost_testkit::group_broker::{CLUSTER, GroupBroker};
 use signpost_testkit::requests::command;
-use signpost_testkit::wait::until;
+use signpost_testkit::wait::until_seen;
 
 use super::{NAME, upgraded};
 use crate::support::stock::Version;
@@ -24,8 +24,8 @@ async fn requests_and_mqadmin_are_answered_as_by_a_stock_controller() {
     let (_controller, mut mqadmin) = tokio::join!(controller(&peers, 0, &home, &[]), tool);
 
     let expected = script(stock, &mut mqadmin).await;
-    let (leader, _) = cluster.leader().await;
-    let ours = script(cluster.remoting(cluster.others(leader)[0]), &mut mqadmin).await;
+    let (leader, [follower, _]) = cluster.roles().await;
+    let ours = script(cluster.remoting(follower), &mut mqadmin).await;
     eprintln!("{}", expected.join("\n"));
     let different: Vec<_> =
         ours.iter().zip(&expected).filter(|(ours, stock)| ours != stock).collect();
@@ -63,11 +63,8 @@ async fn script(controller: SocketAddr, mqadmin: &mut Mqadmin) -> Vec<String> {
     let names = format!(r#"["{NAME}","x"]"#);
     let report = || command(request::CONTROLLER_GET_SYNC_STATE_DATA, &[]).with_body(names.clone());
     ask(&one, plain(&one, request::CONTROLLER_ELECT_MASTER)).await;
-    until("both are heard", || async {
-        let answer = shown(&one.ask(report()).await);
-        if answer.matches(r#""alive":true"#).count() == 2 { Ok(()) } else { Err(answer) }
-    })
-    .await;
+    let look = async || Ok::<_, ()>(shown(&one.ask(report()).await));
+    until_seen("both are heard", look, |seen| seen.matches(r#""alive":true"#).count() == 2).await;
     ask(&two, plain(&two, request::CONTROLLER_REGISTER_BROKER)).await;
     ask(&two, plain(&two, request::CONTROLLER_ELECT_MASTER)).await;
     ask(&two, plain(&two, request::CONTROLLER_GET_REPLICA_INFO)).await;

@@ -66,8 +66,7 @@ fn a_replica_that_answers_something_else_is_noticed() {
     let model = model();
     for other in [None, Some(EIGHT)] {
         let mut seen = view(Some(FOUR), &[0, 1]);
-        let table = other.into_iter().map(|queues| (place(), queues)).collect();
-        seen.routes.insert(2, table);
+        seen.routes.insert(2, view(other, &[]).brokers);
         let differ = Fault::Differ { place: place(), replica: 2, route: other, broker: Some(FOUR) };
         assert_eq!(model.judge(&seen), [differ]);
     }

@@ -49,8 +49,7 @@ impl Fault {
 pub(crate) fn differences(routes: &BTreeMap<u64, Table>, brokers: &Table) -> Vec<Fault> {
     let mut faults = Vec::new();
     for (replica, table) in routes {
-        let places: BTreeSet<&Place> = table.keys().chain(brokers.keys()).collect();
-        for place in places {
+        for place in BTreeSet::from_iter(table.keys().chain(brokers.keys())) {
             let (route, broker) = (table.get(place).copied(), brokers.get(place).copied());
             if route != broker {
                 let (place, replica) = (place.clone(), *replica);

@@ -1,9 +1,10 @@
 //! The jars of stock RocketMQ, and our few Java classes compiled against them.
 
 use std::fs::{self, File};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Stdio};
 
+use itertools::Itertools as _;
 use rustix::fs::{FlockOperation, flock};
 use tokio::sync::OnceCell;
 
@@ -48,11 +49,8 @@ fn make_class_path(version: Version) -> String {
     maven.args(["-q", "-B", "-U", "-f"]).arg(pom).arg("dependency:copy-dependencies");
     make(&jars, &stamp, maven.arg(format!("-DoutputDirectory={}", jars.display())));
 
-    let mut java: Vec<PathBuf> = fs::read_dir(sources.join("java"))
-        .expect("the sources are in the repository")
-        .map(|entry| entry.expect("an entry").path())
-        .collect();
-    java.sort();
+    let java = fs::read_dir(sources.join("java")).expect("the sources are in the repository");
+    let java = java.map(|entry| entry.expect("an entry").path()).sorted().collect_vec();
     let stamp: Vec<u8> = java.iter().flat_map(|path| fs::read(path).expect("a source")).collect();
     let classes = dir.join("classes");
     let mut javac = Command::new("javac");

@@ -213,11 +213,9 @@ impl Clients {
             let heard = self.heard.borrow();
             assert!(!heard.ended, "the stock clients have ended");
             let received: BTreeSet<&str> = heard.received.iter().map(Received::body).collect();
-            let lacks = |sender: &&Self| {
-                let sent = sender.heard.borrow();
-                sent.sent.keys().filter(|body| !received.contains(body.as_str())).count()
-            };
-            let missing: usize = senders.iter().map(lacks).sum();
+            let sent: Vec<_> = senders.iter().map(|sender| sender.heard.borrow()).collect();
+            let sent = sent.iter().flat_map(|heard| heard.sent.keys());
+            let missing = sent.filter(|body| !received.contains(body.as_str())).count();
             if missing == 0 { Ok(()) } else { Err(missing) }
         })
         .await;
