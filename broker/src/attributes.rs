@@ -2,7 +2,7 @@
 //! does anyway; any other would be a setting without an effect.
 //! Source: RocketMQ `TopicAttributes`, `AttributeParser`, `AttributeUtil`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::PathBuf;
 
@@ -59,7 +59,7 @@ pub(crate) fn changed(
 ) -> Result<Attributes, Refused> {
     let refused = |text: String| Err(Refused::system(text));
     let mut after = before.clone();
-    let mut names = Vec::new();
+    let mut names = BTreeSet::new();
     for change in text.split(',').filter(|change| !change.is_empty()) {
         let set = change.strip_prefix('+').and_then(|set| set.split_once('='));
         let (name, value) = match (set, change.strip_prefix('-')) {
@@ -67,10 +67,9 @@ pub(crate) fn changed(
             (_, Some(name)) => (name, None),
             _ => return refused(format!("add/alter attribute format is wrong: {change:.64}")),
         };
-        if names.contains(&name) {
+        if !names.insert(name) {
             return refused(format!("alter duplication key. key: {name:.64}"));
         }
-        names.push(name);
         // The values that this broker takes, and those that only RocketMQ's brokers take.
         let (served, missing): (&[&str], &[&str]) = match name {
             // 5.x proxies judge messages by this.

@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use signpost_remoting::body::json;
 use signpost_remoting::response;
 use tokio::sync::{Notify, oneshot};
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use crate::refused::Refused;
@@ -201,11 +202,7 @@ impl Offsets {
         let _ended = self.ended.clone().drop_guard();
         let mut is_last = false;
         while !is_last {
-            tokio::select! {
-                () = self.awaited.notified() => {}
-                () = tokio::time::sleep(FLUSH_EVERY) => {}
-                () = stop.cancelled() => {}
-            }
+            stop.run_until_cancelled(timeout(FLUSH_EVERY, self.awaited.notified())).await;
             is_last = stop.is_cancelled();
             let offsets = self.clone();
             if let Err(error) = tokio::task::spawn_blocking(move || offsets.write()).await {
@@ -247,10 +244,8 @@ impl Offsets {
             #[serde(flatten)]
             table: &'t OffsetTable,
         }
-        json::standard(&Versioned {
-            data_version: TableVersion::default(),
-            table: &self.state.lock().table,
-        })
+        let table = &self.state.lock().table;
+        json::standard(&Versioned { data_version: TableVersion::default(), table })
     }
 
     /// Takes over a master's table, unless offsets were forgotten since it was asked for: it may still hold them.

@@ -3,7 +3,7 @@
 
 use std::panic::AssertUnwindSafe;
 
-use futures_util::FutureExt as _;
+use futures_util::{FutureExt as _, TryFutureExt as _};
 use tokio_util::sync::CancellationToken;
 
 #[derive(Debug, Default)]
@@ -16,11 +16,7 @@ impl Panics {
         F: Future<Output = ()>,
     {
         let panicked = self.0.clone();
-        AssertUnwindSafe(task).catch_unwind().map(move |ended| {
-            if ended.is_err() {
-                panicked.cancel();
-            }
-        })
+        AssertUnwindSafe(task).catch_unwind().unwrap_or_else(move |_| panicked.cancel())
     }
 
     /// Notes the panic of a task that was not wrapped, because another crate has started it.

@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use signpost_remoting::message::{StoredMessage, properties};
 use signpost_remoting::response;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::clock::{self, Clock};
@@ -205,11 +205,7 @@ impl Service {
             if progress != written.0 {
                 wait = wait.min(WRITE_EVERY);
             }
-            tokio::select! {
-                () = tokio::time::sleep(wait) => {}
-                () = self.held.delayed.notified() => {}
-                () = stop.cancelled() => {}
-            }
+            stop.run_until_cancelled(timeout(wait, self.held.delayed.notified())).await;
         }
         self.write_progress(&progress).await;
     }

@@ -175,10 +175,8 @@ impl Times {
 /// How many took how long, as RocketMQ writes it.
 impl fmt::Display for Times {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for ((_, name), count) in STEPS.iter().zip(&self.counts) {
-            write!(f, "{name}:{} ", count.load(Ordering::Relaxed))?;
-        }
-        Ok(())
+        let mut steps = STEPS.iter().zip(&self.counts);
+        steps.try_for_each(|((_, name), n)| write!(f, "{name}:{} ", n.load(Ordering::Relaxed)))
     }
 }
 

@@ -83,9 +83,7 @@ fn fill(dir: &Path, from: u64, kibibytes: u64, abrupt: bool) -> (u64, String) {
     command.args(words).arg(std::env::current_exe().expect("this test has a path"));
     command.args(["--ignored", "--exact", "child", "--test-threads", "1", "--nocapture"]);
     command.env(DIR, dir).env(FROM, from.to_string());
-    if abrupt {
-        command.env(ABRUPT, "1");
-    }
+    command.envs(abrupt.then_some((ABRUPT, "1")));
     let output = command.output().expect("the child starts");
     let said = String::from_utf8_lossy(&output.stdout).into_owned();
     let words = String::from_utf8_lossy(&output.stderr);

@@ -66,14 +66,8 @@ async fn child() {
 
 /// The rows after the first `writes` writes.
 fn rows_after(writes: u64) -> BTreeMap<Vec<u8>, Vec<u8>> {
-    let mut rows = BTreeMap::new();
-    for (key, value) in (0..writes).map(write) {
-        match value {
-            Some(value) => rows.insert(key, value),
-            None => rows.remove(&key),
-        };
-    }
-    rows
+    let last_writes: BTreeMap<_, _> = (0..writes).map(write).collect();
+    last_writes.into_iter().filter_map(|(key, value)| Some((key, value?))).collect()
 }
 
 /// Opens an image and says what is wrong with it, if anything: it must hold what a prefix of the

@@ -36,9 +36,7 @@ impl Service {
         }
         let beat = Heartbeat::from_json(&request.body)?;
         check_client_id(&beat.client_id)?;
-        for data in &beat.producer_data_set {
-            names::check_group(&data.group_name)?;
-        }
+        beat.producer_data_set.iter().try_for_each(|data| names::check_group(&data.group_name))?;
         for data in &beat.consumer_data_set {
             let group = self.groups.ensure(&data.group_name).await?;
             let queues = u32::try_from(group.retry_queue_nums).unwrap_or_default();

@@ -20,34 +20,28 @@ use crate::support::{Names, Peer, SOON, Stage, config, know, start};
 async fn it_registers_once_renews_patches_and_unregisters() {
     let stage = Stage::start(&[]).await;
     stage.names.until("three heartbeats", |asked| asked.heartbeats >= 3).await;
-    {
-        let (asked, broker) = (stage.names.asked(), &stage.broker);
-        let [registration] = &asked.registrations[..] else { panic!("registered more than once") };
-        assert_eq!(registration.address, broker.addr().to_string());
-        let topics: Vec<_> = registration.topics.keys().map(String::as_str).collect();
-        assert!(topics.contains(&"TBW102") && topics.contains(&"broker-a"), "{topics:?}");
-        assert_eq!(registration.topics["TBW102"].perm, 7);
-        assert_eq!(registration.data_version.unwrap().counter, 1);
-    }
+    let asked = stage.names.asked().clone();
+    let [registration] = &asked.registrations[..] else { panic!("registered more than once") };
+    assert_eq!(registration.address, stage.broker.addr().to_string());
+    let topics: Vec<_> = registration.topics.keys().map(String::as_str).collect();
+    assert!(topics.contains(&"TBW102") && topics.contains(&"broker-a"), "{topics:?}");
+    assert_eq!(registration.topics["TBW102"].perm, 7);
+    assert_eq!(registration.data_version.unwrap().counter, 1);
     stage.producer().store("Fresh", 1, &["x"]).await;
     stage.names.until("a patch", |asked| !asked.patches.is_empty()).await;
-    {
-        let asked = stage.names.asked();
-        let expected =
-            TopicConfig { read_queue_nums: 4, write_queue_nums: 4, ..TopicConfig::default() };
-        assert_eq!(asked.patches[0].topics["Fresh"], Some(expected));
-        assert_eq!(asked.patches[0].data_version.unwrap().counter, 2);
-    }
+    let asked = stage.names.asked().clone();
+    let expected =
+        TopicConfig { read_queue_nums: 4, write_queue_nums: 4, ..TopicConfig::default() };
+    assert_eq!(asked.patches[0].topics["Fresh"], Some(expected));
+    assert_eq!(asked.patches[0].data_version.unwrap().counter, 2);
     let Stage { names, broker, directory, .. } = stage;
     let incarnation = names.asked().registrations[0].incarnation.expect("it has one");
     assert_eq!(broker.shutdown().await, Exit::Stopped { unregistered: true });
-    {
-        let asked = names.asked();
-        let [gone] = &asked.unregisters[..] else { panic!("{:?}", asked.unregisters) };
-        assert!(gone.starts_with("/v1/brokers/DefaultCluster/broker-a/0?"), "{gone}");
-        assert!(gone.contains(&format!("incarnation={incarnation}")) && gone.contains("epoch=7"));
-        assert_eq!(asked.registrations.len(), 1);
-    }
+    let asked = names.asked().clone();
+    let [gone] = &asked.unregisters[..] else { panic!("{:?}", asked.unregisters) };
+    assert!(gone.starts_with("/v1/brokers/DefaultCluster/broker-a/0?"), "{gone}");
+    assert!(gone.contains(&format!("incarnation={incarnation}")) && gone.contains("epoch=7"));
+    assert_eq!(asked.registrations.len(), 1);
 
     // The next process is above it, and knows the topic.
     let stage = Stage::start_on(names, directory, &[]).await;

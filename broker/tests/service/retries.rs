@@ -40,9 +40,8 @@ async fn delayed_messages_survive_a_crash_and_a_stop() {
     let stage = stage.crash().await;
     stage.producer().store_delayed("T", 2, "1", "c").await;
     let consumer = stage.consumer(&["T"]).await;
-    for (offset, body) in ["a", "b", "c"].into_iter().enumerate() {
-        let message = consumer.first("T", 2, offset as i64).await;
-        assert_eq!(message.body, body);
+    for (offset, body) in (0..).zip(["a", "b", "c"]) {
+        assert_eq!(consumer.first("T", 2, offset).await.body, body);
     }
     // What was delivered before an orderly stop is not delivered again.
     let stage = stage.restart(&["--delay-levels=3s"]).await;

@@ -14,7 +14,7 @@ use tokio::net::TcpListener;
 use tokio_util::task::AbortOnDropHandle;
 
 /// What was asked of the name service.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Asked {
     pub registrations: Vec<Registration>,
     pub heartbeats: usize,

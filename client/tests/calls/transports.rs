@@ -33,9 +33,7 @@ async fn over_real_tcp() {
     let (address, _) = listen(&fake, None).await;
     let client = Client::new([format!("http://{address}")], Options::default()).unwrap();
     let mut registration = registration(1);
-    for n in 0..5000 {
-        registration.topics.insert(format!("topic-{n}"), TopicConfig::default());
-    }
+    registration.topics.extend((0..5000).map(|n| (format!("topic-{n}"), TopicConfig::default())));
     client.register(&broker(), &registration, false).await.expect("a body of many frames");
     assert_eq!(fake.state().tables.topics().len(), 5000);
     assert!(client.route("t", ReadMode::Linearizable).await.unwrap().value.is_some());

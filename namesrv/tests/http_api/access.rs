@@ -117,11 +117,10 @@ async fn the_log_names_who_has_changed_the_members() {
 #[tokio::test]
 async fn a_revoked_token_is_refused_on_an_open_connection() {
     let served = serving_api(TestApi::enforced().await, PortSecurity::Plain).await;
-    let mut stream = served.dial().await;
     let token = token_of("reader");
     let get =
         format!("GET /v1/topics HTTP/1.1\r\nhost: x\r\nauthorization: Bearer {token}\r\n\r\n");
-    send(&mut stream, &get).await;
+    let mut stream = served.sent(&get).await;
     assert!(hear(&mut stream, "]}").await.starts_with("HTTP/1.1 200"));
     let label = format!("token:{}", &sha256(&token)[..8]);
     served.api.operate(&format!("DELETE /v1/access/credentials/reader/proofs/{label}")).await;

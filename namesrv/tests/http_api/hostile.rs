@@ -2,6 +2,7 @@
 
 use axum::body::Body;
 use axum::http::Method;
+use itertools::{Itertools as _, iproduct};
 use serde_json::json;
 use signpost_client::types::headers::{self, encode_name};
 use signpost_namesrv::fake_log::registration;
@@ -114,14 +115,12 @@ async fn parameters() {
 #[tokio::test(start_paused = true)]
 async fn a_body_in_utf_16_is_named_as_such() {
     let api = TestApi::start();
-    for mark in ["", "\u{feff}"] {
-        for bytes_of in [u16::to_le_bytes, u16::to_be_bytes] {
-            let text = format!(r#"{mark}{{"value":"v"}}"#);
-            let bytes: Vec<u8> = text.encode_utf16().flat_map(bytes_of).collect();
-            let put = api.ask(Method::PUT, "/v1/kv/N/K").header("content-type", "application/json");
-            let reply = put.body(Body::from(bytes)).send().await;
-            assert!(reply.status == 400 && reply.text.contains("this is UTF-16"), "{reply:?}");
-        }
+    for (mark, bytes_of) in iproduct!(["", "\u{feff}"], [u16::to_le_bytes, u16::to_be_bytes]) {
+        let text = format!(r#"{mark}{{"value":"v"}}"#);
+        let bytes: Vec<u8> = text.encode_utf16().flat_map(bytes_of).collect();
+        let put = api.ask(Method::PUT, "/v1/kv/N/K").header("content-type", "application/json");
+        let reply = put.body(Body::from(bytes)).send().await;
+        assert!(reply.status == 400 && reply.text.contains("this is UTF-16"), "{reply:?}");
     }
 }
 
@@ -361,9 +360,8 @@ async fn what_is_listed_can_be_read_and_deleted() {
     api.log.apply(RouteCommand::Register(broker));
     let listed = api.get("/v1/topics").await.json();
     assert_eq!(listed["topics"].as_array().map(Vec::len), Some(ODD_TOPICS.len()), "{listed}");
-    let without_comma = ODD_TOPICS.into_iter().filter(|topic| !topic.contains(','));
-    let together: Vec<String> = without_comma.map(encode_name).collect();
-    let routes = api.get(&format!("/v1/routes?topics={}", together.join(","))).await.json();
+    let together = ODD_TOPICS.into_iter().filter(|it| !it.contains(',')).map(encode_name).join(",");
+    let routes = api.get(&format!("/v1/routes?topics={together}")).await.json();
     for topic in ODD_TOPICS {
         let route = api.get(&format!("/v1/routes/{}", encode_name(topic))).await;
         assert_eq!(route.status, 200, "{topic}: {route:?}");

@@ -1,6 +1,7 @@
 //! Who may make which call. The list of calls is the server's own, so that none is left out. The requests are
 //! the examples of `api/openapi.json`.
 
+use itertools::iproduct;
 use serde_json::json;
 use signpost_namesrv::http::{CallRole, calls};
 
@@ -54,28 +55,24 @@ fn may(sender: &str, role: CallRole, anonymous_reads: bool) -> bool {
 
 #[tokio::test(start_paused = true)]
 async fn each_call_needs_its_role_in_every_mode() {
-    for (mode, anonymous_reads) in
-        ["open", "observe", "enforced"].iter().flat_map(|mode| [(*mode, true), (*mode, false)])
-    {
+    for (mode, anonymous_reads) in iproduct!(["open", "observe", "enforced"], [true, false]) {
         let api = in_mode(mode, anonymous_reads).await;
         let (before, mut allowed) = (state(&api), Vec::new());
-        for sender in SENDERS {
-            for (method, path, role) in calls() {
-                let is_enforced = mode == "enforced" || role == CallRole::AdminAlways;
-                if may(sender, role, anonymous_reads) || !is_enforced {
-                    allowed.push((sender, method, path));
-                    continue;
-                }
-                let reply = send(&api, sender, &Example::of_call(&method, path)).await;
-                let what = format!("{mode} {anonymous_reads} {sender} {method} {path}: {reply:?}");
-                let expected = match sender {
-                    "anonymous" | "nobody" => (401, "unauthorized", Some("Bearer")),
-                    _ => (403, "denied", None),
-                };
-                let challenge = reply.header("www-authenticate");
-                assert_eq!((reply.status, &*reply.reason(), challenge), expected, "{what}");
-                assert_eq!(state(&api), before, "{what}");
+        for (sender, (method, path, role)) in iproduct!(SENDERS, calls()) {
+            let is_enforced = mode == "enforced" || role == CallRole::AdminAlways;
+            if may(sender, role, anonymous_reads) || !is_enforced {
+                allowed.push((sender, method, path));
+                continue;
             }
+            let reply = send(&api, sender, &Example::of_call(&method, path)).await;
+            let what = format!("{mode} {anonymous_reads} {sender} {method} {path}: {reply:?}");
+            let expected = match sender {
+                "anonymous" | "nobody" => (401, "unauthorized", Some("Bearer")),
+                _ => (403, "denied", None),
+            };
+            let challenge = reply.header("www-authenticate");
+            assert_eq!((reply.status, &*reply.reason(), challenge), expected, "{what}");
+            assert_eq!(state(&api), before, "{what}");
         }
         for (sender, method, path) in allowed {
             let reply = send(&api, sender, &Example::of_call(&method, path)).await;

@@ -45,7 +45,7 @@ impl Served {
     }
 
     /// A new connection on which this was sent.
-    async fn sent(&self, text: &str) -> TcpStream {
+    pub(crate) async fn sent(&self, text: &str) -> TcpStream {
         let mut stream = self.dial().await;
         send(&mut stream, text).await;
         stream

@@ -116,9 +116,7 @@ async fn others_are_answered_while_a_registration_is_inflated() {
     let replica = Replica::start().await;
     // 64 MiB of spaces, which are no registration; this test and the replica share one thread.
     let mut zlib = ZlibEncoder::new(Vec::new(), Compression::best());
-    for _ in 0..1024 {
-        zlib.write_all(&[b' '; 64 * 1024]).expect("in memory");
-    }
+    zlib.write_all(&vec![b' '; 64 << 20]).expect("in memory");
     let bomb = zlib.finish().expect("in memory");
     assert!(bomb.len() < 100 * 1024, "{} bytes", bomb.len());
     // This thread may get no processor time during one attempt.
@@ -146,10 +144,7 @@ async fn others_are_answered_while_a_registration_is_inflated() {
 #[tokio::test]
 async fn a_broker_registers_although_clients_have_taken_all_places() {
     let replica = Replica::start_with(|config| config.remoting.connections = 3).await;
-    let mut idle = Vec::new();
-    for _ in 0..3 {
-        idle.push(replica.dial().await);
-    }
+    let idle = [replica.dial().await, replica.dial().await, replica.dial().await];
     let mut brokers = Vec::new();
     for id in 0..3 {
         let mut broker = replica.dial().await;

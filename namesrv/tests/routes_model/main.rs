@@ -13,6 +13,7 @@ mod model;
 use std::collections::BTreeMap;
 
 use generator::{Generator, TOPICS};
+use itertools::{Itertools as _, iproduct};
 use model::{Entry, Model};
 use signpost_namesrv::routes::command::{RouteCommand, RouteOutcome};
 use signpost_namesrv::routes::{Admission, Pace, RouteTables, at_once};
@@ -31,7 +32,7 @@ type Tally = BTreeMap<String, u64>;
 /// The 18 names that [`kind`] gives, and "narrowed", "early" and "snapshot".
 const KINDS: usize = 21;
 
-fn run_share(share: u64, shares: u64) {
+fn run_share(share: u64, shares: usize) {
     if let Some(seed) = number_from("ROUTES_SEED") {
         if share == 0 {
             run(seed, &mut Tally::new());
@@ -40,10 +41,8 @@ fn run_share(share: u64, shares: u64) {
     }
     let mut tally = Tally::new();
     let usual = if is_long() { SEQUENCES } else { FEW_SEQUENCES };
-    for seed in 0..number_from("ROUTES_SEQUENCES").unwrap_or(usual) {
-        if seed % shares == share {
-            run(seed, &mut tally);
-        }
+    for seed in (share..number_from("ROUTES_SEQUENCES").unwrap_or(usual)).step_by(shares) {
+        run(seed, &mut tally);
     }
     println!("{tally:#?}");
     assert_eq!(tally.len(), KINDS, "a kind never came up: {tally:?}");
@@ -183,11 +182,9 @@ fn learn_digests(tables: &RouteTables, model: &mut Model, at: &str) {
 fn compare(tables: &RouteTables, model: &Model, at: &str) {
     tables.check().unwrap_or_else(|error| panic!("{error}, {at}"));
     compare_rows(tables, model, at);
-    for topic in TOPICS {
+    for topic in TOPICS.into_iter().filter(|topic| !model.topics.contains_key(*topic)) {
         let deleted = model.deleted.get(topic).copied().unwrap_or(0);
-        if !model.topics.contains_key(topic) {
-            assert_eq!(tables.absent_modified(topic), deleted, "deletion of {topic}, {at}");
-        }
+        assert_eq!(tables.absent_modified(topic), deleted, "deletion of {topic}, {at}");
     }
 }
 
@@ -215,13 +212,8 @@ fn compare_rows(tables: &RouteTables, model: &Model, at: &str) {
         assert_eq!(listed, expected, "content of {key:?}, {at}");
     }
 
-    let mut clusters: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    for key in model.live.keys() {
-        let names = clusters.entry(key.cluster.clone()).or_default();
-        if !names.contains(&key.name) {
-            names.push(key.name.clone());
-        }
-    }
+    let names = model.live.keys().map(|key| (key.cluster.clone(), key.name.clone())).unique();
+    let clusters = BTreeMap::from_iter(names.into_group_map());
     assert_eq!(clusters_of(tables), clusters, "clusters, {at}");
 
     for (namespace, expected) in &model.kv {
@@ -245,13 +237,11 @@ fn compare_rows(tables: &RouteTables, model: &Model, at: &str) {
         let fence = tables.fence(key).map(|fence| (fence.claim, fence.removed));
         assert_eq!(fence, Some((*claim, *removed)), "fence of {key:?}, {at}");
     }
-    for topic in TOPICS {
-        for with_order_conf in [false, true] {
-            let route = tables
-                .route(topic, with_order_conf)
-                .map(|view| (serde_json::to_value(&view).expect("a route is JSON"), view.modified));
-            assert_eq!(route, model.route(topic, with_order_conf), "route of {topic}, {at}");
-        }
+    for (topic, with_order_conf) in iproduct!(TOPICS, [false, true]) {
+        let route = tables
+            .route(topic, with_order_conf)
+            .map(|view| (serde_json::to_value(&view).expect("a route is JSON"), view.modified));
+        assert_eq!(route, model.route(topic, with_order_conf), "route of {topic}, {at}");
     }
 }
 

@@ -173,12 +173,10 @@ impl Model {
 
     fn set_writable(&mut self, name: &str, writable: bool) -> u32 {
         let mut changed = 0;
-        for queues in self.topics.values_mut() {
-            if let Some((config, _)) = queues.get_mut(name) {
-                let perm = if writable { 6 } else { config.perm & !2 };
-                changed += u32::from(perm != config.perm);
-                config.perm = perm;
-            }
+        for (config, _) in self.topics.values_mut().filter_map(|queues| queues.get_mut(name)) {
+            let perm = if writable { 6 } else { config.perm & !2 };
+            changed += u32::from(perm != config.perm);
+            config.perm = perm;
         }
         changed
     }
@@ -258,7 +256,7 @@ impl Model {
     pub(crate) fn route(&self, topic: &str, with_order_conf: bool) -> Option<(Value, u64)> {
         let queues = self.topics.get(topic)?;
         let mut modified = self.topic_modified[topic];
-        let (mut queue_datas, mut brokers, mut filters) = (vec![], vec![], json!({}));
+        let (mut queue_datas, mut brokers, mut filters) = (vec![], BTreeMap::new(), json!({}));
         for (name, (config, _)) in queues {
             let perm = if self.drains.contains_key(name) { config.perm & !2 } else { config.perm };
             queue_datas.push(json!({
@@ -282,10 +280,9 @@ impl Model {
             if let Some(zone) = &broker.zone {
                 data["zoneName"] = json!(zone);
             }
-            brokers.push(((broker.cluster.clone(), name.clone()), data));
+            brokers.insert((&broker.cluster, name), data);
         }
-        brokers.sort_by(|a, b| a.0.cmp(&b.0));
-        let broker_datas: Vec<Value> = brokers.into_iter().map(|(_, data)| data).collect();
+        let broker_datas: Vec<Value> = brokers.into_values().collect();
         let mut route = json!({
             "brokerDatas": broker_datas, "queueDatas": queue_datas, "filterServerTable": filters,
         });

@@ -11,6 +11,7 @@ mod way;
 use std::time::Duration;
 
 use broker::{Broker, Mode};
+use futures_util::future::join_all;
 use signpost_producer::{Message, Producer, ProducerConfig, SendError, Sent};
 use signpost_testkit::name_cluster::FakeCluster;
 
@@ -48,10 +49,7 @@ fn config() -> ProducerConfig {
 /// Brokers `b0`, `b1`, … that all have topic `t`, four queues each.
 async fn stage(brokers: usize, config: ProducerConfig) -> Stage {
     let names = FakeCluster::new(3);
-    let mut started = Vec::new();
-    for _ in 0..brokers {
-        started.push(Broker::start().await);
-    }
+    let started = join_all((0..brokers).map(|_| Broker::start())).await;
     let labels: Vec<_> = (0..brokers).map(|n| format!("b{n}")).collect();
     let route = labels.iter().zip(&started).map(|(name, broker)| (&**name, &*broker.address));
     names.put_route("t", &route.collect::<Vec<_>>());

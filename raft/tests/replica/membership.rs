@@ -145,10 +145,8 @@ async fn a_replica_whose_addition_was_lost_can_be_added_again() {
     cluster.disks.remove(&lead.id());
     let lead = lead.replica.clone();
     let (new, address) = cluster.start_joining(4, SimulatedDisk::new(4)).await;
-    let adding = {
-        let address = address.clone();
-        tokio::spawn(async move { lead.add_learner(4, address, soon()).await })
-    };
+    let peer = address.clone();
+    let adding = tokio::spawn(async move { lead.add_learner(4, peer, soon()).await });
     new.until("it knows its cluster", |status| status.cluster.is_some()).await;
 
     // The others lose their power, and what they have not synced. Only those two start again.

@@ -41,9 +41,7 @@ impl TestNetwork {
     }
 
     pub(crate) fn set(&self, address: &str, trouble: Trouble) {
-        self.troubles.send_modify(|troubles| {
-            troubles.insert(address.to_owned(), trouble);
-        });
+        self.troubles.send_modify(|troubles| _ = troubles.insert(address.to_owned(), trouble));
     }
 
     /// How many attempts to connect were refused.

@@ -10,11 +10,9 @@ use crate::cluster::{Cluster, leader, new_port, propose, soon, until_all_read};
 async fn a_directory_serves_its_replica_again_and_no_other() {
     let (mut cluster, mut nodes) = Cluster::of([1]).started().await;
     nodes.remove(0).stop().await;
-    let mut config = cluster.config(1);
-    config.node_id = 2;
+    let mut config = Config { node_id: 2, ..cluster.config(1) };
     config.peers.insert(2, "127.0.0.1:1".into());
-    let (listener, _) = new_port();
-    let other = cluster.start_in(config, &cluster.path(1), listener).await;
+    let other = cluster.start_in(config, &cluster.path(1), new_port().0).await;
     let Err(error) = other else { panic!("it started") };
     assert!(error.to_string().contains("replica 1's"), "{error}");
 

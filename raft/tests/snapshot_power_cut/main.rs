@@ -70,15 +70,14 @@ impl LoneReplica {
         let network = Arc::new(Tcp);
         let replica = Replica::open(config, Arc::new(disk), network, Box::new(listener), machine);
         let replica = replica.await.map_err(|error| error.to_string())?;
-        let opened = LoneReplica { replica, published };
         let deadline = Instant::now() + DEADLINE;
-        while opened.replica.read_index(deadline).await.is_err() {
-            if let Ok(why) = timeout(Duration::from_millis(2), opened.replica.failed()).await {
+        while replica.read_index(deadline).await.is_err() {
+            if let Ok(why) = timeout(Duration::from_millis(2), replica.failed()).await {
                 return Err(why.to_string());
             }
             assert!(Instant::now() < deadline, "it does not lead");
         }
-        Ok(opened)
+        Ok(LoneReplica { replica, published })
     }
 }
 

@@ -192,8 +192,7 @@ async fn when_all_places_are_taken_the_most_silent_connections_make_room() {
     })
     .start_with(|limits| (limits.max_connections, limits.silence) = (3, Some(2 * SECOND)));
     let ask = async |raw: &mut Raw, code| {
-        raw.send(&request(code, 7)).await;
-        timeout(3 * SECOND, raw.receive()).await.expect("it is served").expect("it is open")
+        timeout(3 * SECOND, raw.ask(&request(code, 7))).await.expect("it is served")
     };
     let mut kept = server.connect();
     ask(&mut kept, 103).await;

@@ -121,9 +121,7 @@ fn messages() -> Vec<Decoder> {
         ..StoredMessage::default()
     };
     let mut records = BytesMut::new();
-    for _ in 0..3 {
-        message.encode_into(&mut records).unwrap();
-    }
+    message.encode_into(&mut records).unwrap();
     let inner = batch::BatchMessage { flag: 1, body: "x".into(), properties: "K\u{1}v".into() };
     let entries = batch::encode(&[inner.clone(), inner]).unwrap();
     let read_properties = |bytes: &[u8]| {
@@ -136,7 +134,7 @@ fn messages() -> Vec<Decoder> {
     let is_id: Decode = |id| str::from_utf8(id).is_ok_and(|id| id::parse_offset_id(id).is_some());
     let properties = decoder("properties", Form::Binary, read_properties, "TAGS\x01A\x02KEYS\x01k");
     vec![
-        decoder("message records", Form::Binary, is_records, records),
+        decoder("message records", Form::Binary, is_records, records.repeat(3)),
         decoder("batch", Form::Binary, is_batch, entries),
         Decoder { refuses: false, ..properties },
         decoder("offset id", Form::Binary, is_id, id::offset_id(host, 198)),

@@ -4,6 +4,7 @@ use std::io::Write as _;
 
 use flate2::Compression;
 use flate2::write::ZlibEncoder;
+use itertools::iproduct;
 
 /// For all decoders of JSON.
 pub(crate) fn json() -> Vec<Vec<u8>> {
@@ -31,17 +32,13 @@ pub(crate) fn json() -> Vec<Vec<u8>> {
             let tables = "topicConfigTable topicQueueMappingInfoMap filterServerTable \
                 topicQueueMappingByBroker brokerAddrs table brokerAddrTable \
                 clusterAddrTable extFields attributes currIdMap";
-            for table in tables.split(' ') {
-                for many in [&many, &bare] {
-                    let one = format!(r#""{table}":{{{many}}}"#);
-                    all.push(format!("{{{one}}}"));
-                    all.push(format!(r#"{{"topicConfigSerializeWrapper":{{{one}}}}}"#));
-                    all.push(format!(
-                        r#"{{"brokerMemberGroup":{{{one}}},"brokerDatas":[{{{one}}}]}}"#
-                    ));
-                    let inside = format!(r#""topicQueueMappingInfoMap":{{"a":{{{one}}}}}"#);
-                    all.push(format!(r#"{{"topicConfigSerializeWrapper":{{{inside}}}}}"#));
-                }
+            for (table, many) in iproduct!(tables.split(' '), [&many, &bare]) {
+                let one = format!(r#""{table}":{{{many}}}"#);
+                all.push(format!("{{{one}}}"));
+                all.push(format!(r#"{{"topicConfigSerializeWrapper":{{{one}}}}}"#));
+                all.push(format!(r#"{{"brokerMemberGroup":{{{one}}},"brokerDatas":[{{{one}}}]}}"#));
+                let inside = format!(r#""topicQueueMappingInfoMap":{{"a":{{{one}}}}}"#);
+                all.push(format!(r#"{{"topicConfigSerializeWrapper":{{{inside}}}}}"#));
             }
             all.push(format!("{{{many}}}"));
         }
@@ -85,10 +82,8 @@ pub(crate) fn zlib() -> Vec<Vec<u8>> {
         for line in lines {
             let named = |at: usize| part(line.replacen('T', &format!("{at:x}"), 1).as_bytes());
             let (same, named) = (part(line.as_bytes()).repeat(count), (0..count).flat_map(named));
-            for topics in [same, named.collect()] {
-                for said in [count, count / 2, 60_000] {
-                    plain.push([version, &word(said), &topics, servers, none].concat());
-                }
+            for (topics, said) in iproduct!([same, named.collect()], [count, count / 2, 60_000]) {
+                plain.push([version, &word(said), &topics, servers, none].concat());
             }
         }
         for mapping in ["{}", "{\"topic\":\"#\"}", "{\"topic\":\"#\",\"currIdMap\":{#:0}}", "[]"] {

@@ -51,7 +51,7 @@ fn nothing_panics_and_nothing_swells() {
     let _alone = lock(&ONE_AT_A_TIME);
     let seed = number_from("SIGNPOST_SEED").unwrap_or(0x5EED_1234_ABCD_0001);
     println!("SIGNPOST_SEED={seed}");
-    let (mut decoders, mut count_of_inputs, mut refused, mut swollen) = (0, 0, 0, Vec::new());
+    let (mut count_of_inputs, mut refused, mut swollen) = (0, 0, Vec::new());
     // The dense inputs are large, and take most of the time.
     let (json, zlib) = if is_long() { (dense::json(), dense::zlib()) } else { Default::default() };
     for decoder in all() {
@@ -61,11 +61,10 @@ fn nothing_panics_and_nothing_swells() {
             Form::Zlib => &zlib,
             Form::Binary | Form::Fields => &[],
         };
-        decoders += 1;
         count_of_inputs += all.len() + dense.len();
         refused += judge(&decoder, all.iter().chain(dense), &mut swollen);
     }
-    println!("{decoders} decoders, {count_of_inputs} inputs, {refused} refused");
+    println!("{} decoders, {count_of_inputs} inputs, {refused} refused", all().len());
     assert!(swollen.is_empty(), "{} swell:\n{}", swollen.len(), swollen.join("\n"));
 }
 

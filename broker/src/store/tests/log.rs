@@ -147,9 +147,7 @@ async fn many_waiters_share_a_sync() {
     let one = store.append(messages).unwrap();
     let rest: Vec<_> = (0..200).map(|n| store.append(vec![message(n)]).unwrap()).collect();
     assert_eq!(one.await.unwrap().len(), 500);
-    for placed in rest {
-        placed.await.unwrap();
-    }
+    futures_util::future::try_join_all(rest).await.unwrap();
     let syncs = disk.state().syncs - before;
     assert!(syncs <= 100, "{syncs} syncs for 201 appends");
 }

@@ -1,6 +1,6 @@
 //! Registrations, changes of topics by their brokers, and what goes with a broker that is removed.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use signpost_namesrv::fake_log::queues;
 use signpost_namesrv::routes::command::*;
@@ -130,12 +130,10 @@ impl Model {
                 self.fences.remove(&r.key);
                 // In a new epoch all topics are new. Over HTTP, topics that an earlier epoch has
                 // registered are removed unless they are listed again.
-                let mut unlisted = BTreeMap::new();
-                if r.protocol == Protocol::Http {
-                    for topic in self.topics.keys().filter(|t| !r.topics.contains(t)) {
-                        unlisted.insert(topic.clone(), queues());
-                    }
-                }
+                let is_unlisted =
+                    |t: &&String| r.protocol == Protocol::Http && !r.topics.contains(t);
+                let unlisted = self.topics.keys().filter(is_unlisted);
+                let unlisted = unlisted.map(|topic| (topic.clone(), queues())).collect();
                 self.store_registration(index, r, after, &unlisted);
                 self.ok(&r.key, true, true)
             }
