@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use itertools::Itertools as _;
 use signpost_broker::FlushMode;
 use signpost_broker::store::read::{Limits, Reader};
 use signpost_testkit::report;
@@ -34,10 +35,8 @@ pub(crate) async fn throughput(options: &Options) -> Result<()> {
         peer.send(number, 0, &body).await?;
     }
     let reader = store.reader();
-    let (log_end, mut paths) = (reader.stats().log_end, Vec::new());
-    for entry in std::fs::read_dir(store_dir.join("commitlog"))? {
-        paths.push(entry?.path());
-    }
+    let (log_end, entries) = (reader.stats().log_end, store_dir.join("commitlog").read_dir()?);
+    let mut paths: Vec<_> = entries.map_ok(|entry| entry.path()).try_collect()?;
     paths.sort();
     let mut rounds =
         report::Rounds::new(&["read, MB/s", "pulled over TCP, MB/s", "files read, MB/s"]);

@@ -68,16 +68,14 @@ enum Event {
     Restart,
 }
 
-impl Event {
-    const ALL: [(Self, &str); 6] = [
-        (Self::Nothing, "nothing"),
-        (Self::Registration, "a registration"),
-        (Self::Removal, "its removal"),
-        (Self::Wake, "a change that wakes all who wait"),
-        (Self::Snapshot, "a snapshot of the leader"),
-        (Self::Restart, "a follower killed and started again"),
-    ];
-}
+const EVENTS: [(Event, &str); 6] = [
+    (Event::Nothing, "nothing"),
+    (Event::Registration, "a registration"),
+    (Event::Removal, "its removal"),
+    (Event::Wake, "a change that wakes all who wait"),
+    (Event::Snapshot, "a snapshot of the leader"),
+    (Event::Restart, "a follower killed and started again"),
+];
 
 /// Who calls what, where.
 const LANES: [&str; 5] =
@@ -120,11 +118,11 @@ pub(crate) async fn run(options: &NeighboursArgs) -> Result<()> {
 
     let removal = request("DELETE", &fixture::path(VISITOR), &[]);
     let mut visitor = fixture::registration(VISITOR, topics, 1, fixture::QUEUES);
-    let mut shown = Event::ALL.map(|_| Vec::new());
+    let mut shown = EVENTS.map(|_| Vec::new());
     for round in 0..rounds {
         // It is a new process in each round, because calls of a former one are refused.
         visitor.incarnation = Some(round as u64 + 1);
-        for (at, (event, _)) in Event::ALL.into_iter().enumerate() {
+        for (at, (event, _)) in EVENTS.into_iter().enumerate() {
             let registration = fixture::put(VISITOR, &visitor);
             sleep(PAUSE).await;
             let stop = CancellationToken::new();
@@ -154,7 +152,7 @@ pub(crate) async fn run(options: &NeighboursArgs) -> Result<()> {
         }
     }
     drop(crowd);
-    for ((_, what), rows) in Event::ALL.into_iter().zip(shown) {
+    for ((_, what), rows) in EVENTS.into_iter().zip(shown) {
         report::title(what);
         let mut rounds = Rounds::new(&LANES);
         rows.into_iter().for_each(|row| rounds.add(row));

@@ -204,10 +204,8 @@ pub(crate) async fn repeats(options: &RepeatsArgs) -> Result<()> {
     }
     // A few at a time: first registrations are large. The second time each replica still reads and
     // compares what it gets; from then on it knows the bytes.
-    for _ in 0..2 {
-        for some in brokers.chunks(addresses.len()) {
-            all_at_once(some).await?;
-        }
+    for some in (0..2).flat_map(|_| brokers.chunks(addresses.len())) {
+        all_at_once(some).await?;
     }
     cluster.converged().await;
 

@@ -62,13 +62,11 @@ pub(crate) fn run(&StepsArgs { topics, brokers, rounds }: &StepsArgs) -> Result<
             tables.take_changes();
         }
     }
-    let mut most_of_all = 0.0_f64;
-    for ((what, _), times) in commands.iter().zip(longest) {
-        let most = times.iter().copied().fold(0.0, f64::max);
-        report::figure(what, format!("{:.1}, {most:.1}", report::percentile(times, 0.5)));
-        most_of_all = most_of_all.max(most);
+    for ((what, _), times) in commands.iter().zip(&longest) {
+        let [median, most] = [0.5, 1.0].map(|share| report::percentile(times.clone(), share));
+        report::figure(what, format!("{median:.1}, {most:.1}"));
     }
-    report::at_most("the longest of all", most_of_all, STEP_MAX_MS);
+    report::at_most("the longest of all", report::percentile(longest.concat(), 1.0), STEP_MAX_MS);
     Ok(())
 }
 

@@ -48,10 +48,8 @@ pub(crate) struct WritesArgs {
 
 pub(crate) async fn run(options: &WritesArgs) -> Result<()> {
     let at = if options.spread { "spread over all three" } else { "at the leader" };
-    report::title(&format!(
-        "writes: {} clients {at}, values of {} bytes; writes/s",
-        options.clients, options.value_bytes
-    ));
+    let (clients, bytes) = (options.clients, options.value_bytes);
+    report::title(&format!("writes: {clients} clients {at}, values of {bytes} bytes; writes/s"));
     let cluster = cluster::start(&[]).await;
     let (leader, term) = cluster.leader().await;
     let others = options.beside.start(&[]).await;

@@ -4,12 +4,13 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use itertools::Itertools as _;
 use serde::{Deserialize, Serialize};
 use signpost_namesrv::routes::command::RouteOutcome;
 use signpost_raft::codec;
 
 use crate::checks::Evidence;
-use crate::faults::kind::FaultKind;
+use crate::faults::kind::FaultKind as Kind;
 use crate::faults::record::FaultRecord;
 use crate::history::{Operation, Outcome};
 use crate::run::Run;
@@ -20,7 +21,7 @@ use crate::verdict::Counters;
 #[serde(rename_all = "camelCase")]
 pub struct Failover {
     /// What happened to the leader.
-    pub(crate) kind: FaultKind,
+    pub(crate) kind: Kind,
     pub(crate) at: Duration,
     /// Until the first acknowledgement of a write that began after it.
     pub(crate) took: Duration,
@@ -28,7 +29,6 @@ pub struct Failover {
 
 /// How often what happened, by name.
 pub(crate) fn count(run: &Run) -> Counters {
-    use FaultKind as Kind;
     let Evidence { operations, convergences, lifetimes, .. } = &run.evidence;
     let done: Vec<&FaultRecord> = run.faults.iter().filter(|record| !record.failed).collect();
     let faults = |kinds: &[Kind], is: &dyn Fn(&FaultRecord) -> bool| {
@@ -91,9 +91,8 @@ fn snapshots_installed(run: &Run) -> u64 {
         let own: BTreeSet<u64> = journal.iter().map(|record| record.index).collect();
         let Some(last) = own.last() else { continue };
         // Each run of missing entries is one snapshot.
-        let mut gaps: Vec<bool> = commands.range(..=*last).map(|at| !own.contains(at)).collect();
-        gaps.dedup();
-        installed += gaps.into_iter().map(u64::from).sum::<u64>();
+        let gaps = commands.range(..=*last).map(|at| !own.contains(at)).dedup();
+        installed += gaps.map(u64::from).sum::<u64>();
     }
     installed
 }
@@ -102,20 +101,16 @@ fn expiries(run: &Run) -> u64 {
     let records = run.evidence.journals.values().flatten();
     let expired =
         records.filter(|one| matches!(codec::decode(&one.outcome), Ok(RouteOutcome::Expired)));
-    expired.map(|record| record.index).collect::<BTreeSet<_>>().len() as u64
+    expired.map(|record| record.index).unique().count() as u64
 }
 
 /// What takes leadership away, and how long it took until the next write went through.
 pub(crate) fn failovers(faults: &[FaultRecord], operations: &[Operation]) -> Vec<Failover> {
-    const KINDS: [FaultKind; 7] = [
-        FaultKind::KillLeader,
-        FaultKind::PauseLeader,
-        FaultKind::MinorityLeader,
-        FaultKind::Split,
-        FaultKind::MuteLeader,
-        FaultKind::DeafLeader,
-        FaultKind::RegisterStorm,
-    ];
+    use Kind::{
+        DeafLeader, KillLeader, MinorityLeader, MuteLeader, PauseLeader, RegisterStorm, Split,
+    };
+    const KINDS: [Kind; 7] =
+        [KillLeader, PauseLeader, MinorityLeader, Split, MuteLeader, DeafLeader, RegisterStorm];
     let of_leader =
         faults.iter().filter(|r| r.is_on_leader() && !r.failed && KINDS.contains(&r.kind));
     let first = of_leader.filter_map(|record| {

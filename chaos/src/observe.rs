@@ -193,18 +193,15 @@ async fn clean(ClientSettings { http, dialer, names, .. }: &ClientSettings) -> R
 async fn remove_all(client: &Client, names: &Names) -> Result<Vec<String>, CallError> {
     let is_own = |name: &String| name.starts_with(&format!("{}-", names.prefix));
     let mut found = Vec::new();
-    for broker in client.brokers(ReadMode::Linearizable).await?.value.brokers {
-        if is_own(&broker.name) {
-            let BrokerEntry { cluster, name, id, .. } = broker;
-            found.push(name.clone());
-            let _ = client.unregister(&BrokerIdentity { cluster, name, id }, None, None).await;
-        }
+    let brokers = client.brokers(ReadMode::Linearizable).await?.value.brokers;
+    for BrokerEntry { cluster, name, id, .. } in brokers.into_iter().filter(|b| is_own(&b.name)) {
+        found.push(name.clone());
+        let _ = client.unregister(&BrokerIdentity { cluster, name, id }, None, None).await;
     }
-    for topic in client.topics(ReadMode::Linearizable).await?.value.topics {
-        if is_own(&topic) {
-            let _ = client.delete_topic(&topic).await;
-            found.push(topic);
-        }
+    let topics = client.topics(ReadMode::Linearizable).await?.value.topics;
+    for topic in topics.into_iter().filter(is_own) {
+        let _ = client.delete_topic(&topic).await;
+        found.push(topic);
     }
     let namespace = &names.namespace;
     let keys = client.kv_namespace(namespace, ReadMode::Linearizable).await?.value;

@@ -42,8 +42,7 @@ impl Random {
 
     /// One of a list, which is not empty.
     pub fn pick<'a, T>(&mut self, from: &'a [T]) -> &'a T {
-        let at = self.below(from.len() as u64) as usize;
-        &from[at]
+        &from[self.below(from.len() as u64) as usize]
     }
 
     /// One of these choices, each as often as its weight says. Not all weights are 0.

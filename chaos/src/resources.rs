@@ -115,15 +115,12 @@ pub(crate) fn at_most<T: Ord + Copy>(mut values: Vec<T>, percent: usize) -> Opti
 
 /// Least squares, in MiB a minute.
 fn slope(used: &[&ResourceUsage]) -> f64 {
-    let points: Vec<(f64, f64)> = used
-        .iter()
-        .map(|one| (one.at.as_secs_f64() / 60.0, one.resident_bytes as f64 / f64::from(1 << 20)))
-        .collect();
-    let count = points.len() as f64;
-    let mean_x = points.iter().map(|(x, _)| x).sum::<f64>() / count;
-    let mean_y = points.iter().map(|(_, y)| y).sum::<f64>() / count;
-    let over: f64 = points.iter().map(|(x, y)| (x - mean_x) * (y - mean_y)).sum();
-    let under: f64 = points.iter().map(|(x, _)| (x - mean_x).powi(2)).sum();
+    let x = used.iter().map(|one| one.at.as_secs_f64() / 60.0);
+    let y = used.iter().map(|one| one.resident_bytes as f64 / f64::from(1 << 20));
+    let mean_x = x.clone().sum::<f64>() / used.len() as f64;
+    let mean_y = y.clone().sum::<f64>() / used.len() as f64;
+    let over: f64 = x.clone().zip(y).map(|(x, y)| (x - mean_x) * (y - mean_y)).sum();
+    let under: f64 = x.map(|x| (x - mean_x).powi(2)).sum();
     if under == 0.0 { 0.0 } else { over / under }
 }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use itertools::Itertools as _;
 use serde::{Deserialize, Serialize};
 use signpost_local::plan::options;
 
@@ -212,11 +213,8 @@ impl Scenario {
 
     /// The kinds of faults; the error names what is none, and what there is.
     pub(crate) fn kinds(&self) -> Result<Vec<FaultKind>, String> {
-        let mut kinds = Vec::new();
-        for name in &self.faults {
-            kinds.extend(FaultKind::named(name).map_err(|why| format!("faults: {why}"))?);
-        }
-        Ok(kinds)
+        let kinds = self.faults.iter().map(|name| FaultKind::named(name)).flatten_ok();
+        kinds.try_collect().map_err(|why| format!("faults: {why}"))
     }
 
     /// Whether the run with this seed enforces access control.

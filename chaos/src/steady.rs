@@ -4,6 +4,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use itertools::Itertools as _;
 use signpost_raft::machine::{NodeId, Term};
 
 use crate::faults::kind::FaultKind;
@@ -54,13 +55,11 @@ fn disturbed(leader: NodeId, faults: &[FaultRecord], ended: Duration) -> Vec<Ran
         .filter(|record| !record.kind.is_harmless())
         .partition(|record| is_of_one_follower(record) && !record.nodes.contains(&leader));
     let mut disturbed: Vec<Range<Duration>> = others.into_iter().map(span).collect();
-    for (at, one) in harmless.iter().enumerate() {
-        for other in &harmless[at + 1..] {
-            let (first, second) = (span(one), span(other));
-            let both = first.start.max(second.start)..first.end.min(second.end);
-            if one.nodes != other.nodes && both.start < both.end {
-                disturbed.push(both);
-            }
+    for [one, other] in harmless.into_iter().array_combinations() {
+        let (first, second) = (span(one), span(other));
+        let both = first.start.max(second.start)..first.end.min(second.end);
+        if one.nodes != other.nodes && both.start < both.end {
+            disturbed.push(both);
         }
     }
     disturbed

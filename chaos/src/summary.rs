@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use itertools::Itertools as _;
 use serde::Serialize;
 
 use crate::checks::findings::Violation;
@@ -106,12 +107,10 @@ pub(crate) fn figures(judgement: &Judgement) -> [String; 5] {
 /// What became of a claim, in one line.
 #[must_use]
 pub fn line(claim: &Claim) -> String {
+    let mut counts = claim.judged.iter().map(|(check, count)| format!("{check} {count}"));
     let judged = match &claim.not_made {
         Some(why) => format!("not judged: {why}"),
-        None => {
-            let counts = claim.judged.iter().map(|(check, count)| format!("{check} {count}"));
-            format!("{} ({})", counts.collect::<Vec<_>>().join(", "), claim.of)
-        }
+        None => format!("{} ({})", counts.join(", "), claim.of),
     };
     match claim.violations {
         0 => judged,

@@ -77,12 +77,9 @@ impl Counters {
     /// What has not happened as often as required.
     #[must_use]
     pub fn shortfalls(&self, required: &[Required]) -> Vec<Shortfall> {
-        let compare = |&(name, least): &Required| Shortfall {
-            name: name.into(),
-            counted: self.get(name),
-            least,
-        };
-        required.iter().map(compare).filter(|one| one.counted < one.least).collect()
+        let counts = required.iter().map(|&(name, least)| (name.to_owned(), self.get(name), least));
+        let all = counts.map(|(name, counted, least)| Shortfall { name, counted, least });
+        all.filter(|one| one.counted < one.least).collect()
     }
 }
 

@@ -225,12 +225,9 @@ mod tests {
     fn a_leader_leads_on_until_its_term_or_its_count_changes() {
         let mut seen = Seen::default();
         let at = Duration::from_millis;
-        let leadership = |node, term, rounds_missed, asked| Leadership {
-            node,
-            term,
-            rounds_missed,
-            from: at(asked + 5),
-            until: at(asked),
+        let leadership = |node, term, rounds_missed, asked| {
+            let (from, until) = (at(asked + 5), at(asked));
+            Leadership { node, term, rounds_missed, from, until }
         };
         assert!(seen.are_metrics_due(1, at(0)));
         seen.note_leader(leadership(1, 1, 0, 0));

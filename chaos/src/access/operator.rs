@@ -103,7 +103,8 @@ fn requests_to_enforce(clusters: &[&str]) -> Vec<Request> {
     ] {
         let credential = json!(PutCredential { role, brokers });
         requests.push(Request::new(Method::PUT, path_of(name), Some(credential)));
-        requests.push(request_for_proof(name, &NewProof::TokenSha256(sha256(&token_of(name)))));
+        let hash = hex::encode(digest(&SHA256, token_of(name).as_bytes()));
+        requests.push(request_for_proof(name, &NewProof::TokenSha256(hash)));
     }
     let key = SigningKey { access_key: BROKERS.into(), secret_key: token_of(BROKERS).into() };
     requests.push(request_for_proof(BROKERS, &NewProof::SigningKey(key)));
@@ -125,9 +126,4 @@ fn request_for_mode(mode: AccessMode) -> Request {
 
 fn path_of(credential: &str) -> String {
     format!("/v1/access/credentials/{credential}")
-}
-
-/// The SHA-256 of a text, in hexadecimal digits.
-fn sha256(text: &str) -> String {
-    hex::encode(digest(&SHA256, text.as_bytes()))
 }

@@ -23,11 +23,9 @@ pub fn union(journals: &BTreeMap<NodeId, Vec<JournalRecord>>) -> Result<Union<'_
         for record in journal {
             let (first, known) = *union.entry(record.index).or_insert((*node, record));
             if known != record {
+                let (index, known, other) = (record.index, describe(known), describe(record));
                 return Err(format!(
-                    "at index {} replica {first} applied {}, and replica {node} {}",
-                    record.index,
-                    describe(known),
-                    describe(record)
+                    "at index {index} replica {first} applied {known}, and replica {node} {other}"
                 ));
             }
         }

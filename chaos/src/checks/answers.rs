@@ -18,9 +18,7 @@ pub(super) fn check(truth: &Truth, operations: &[Operation]) -> Vec<String> {
             (_, Some(read)) => self::read(tables, &read.what, answer),
             (None, None) => Ok(()),
         };
-        if let Err(why) = judged {
-            violations.push(format!("{why}:\n    {}", operation.line()));
-        }
+        violations.extend(judged.err().map(|why| format!("{why}:\n    {}", operation.line())));
     });
     violations
 }
@@ -96,10 +94,8 @@ fn brokers(tables: &RouteTables, answer: &Answer) -> Result<(), String> {
 }
 
 fn same(expected: &str, answer: &Answer) -> Result<(), String> {
-    if answer.found && answer.body == expected.as_bytes() {
-        return Ok(());
-    }
-    Err(format!("the tables say {expected}"))
+    let is_told = answer.found && answer.body == expected.as_bytes();
+    if is_told { Ok(()) } else { Err(format!("the tables say {expected}")) }
 }
 
 fn text<T: serde::Serialize>(value: &T) -> String {

@@ -7,10 +7,11 @@
 //! Nor late: while the cluster is steady a linearizable list shows no broker that has been silent for
 //! longer than its ttl, two scans and a commit.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Range;
 use std::time::Duration;
 
+use itertools::Itertools as _;
 use signpost_client::types::BrokerList;
 use signpost_namesrv::routes::command::{BrokerKey, ExpiryCause, RouteCommand, RouteOutcome};
 use signpost_raft::machine::Index;
@@ -164,17 +165,13 @@ fn caller(operation: &Operation) -> Option<&BrokerKey> {
 }
 
 /// From when on a broker may have left by its own or an operator's wish.
-fn may_have_left(operations: &[Operation]) -> BTreeMap<&BrokerKey, Duration> {
-    let mut may_have_left = BTreeMap::new();
-    for operation in operations {
-        if let Some(RouteCommand::Unregister(write)) = operation.write()
-            && !matches!(operation.outcome, Outcome::Refused(_))
-        {
-            let since: &mut Duration = may_have_left.entry(&write.key).or_insert(Duration::MAX);
-            *since = operation.began.min(*since);
-        }
-    }
-    may_have_left
+fn may_have_left(operations: &[Operation]) -> HashMap<&BrokerKey, Duration> {
+    let possible = operations.iter().filter(|one| !matches!(one.outcome, Outcome::Refused(_)));
+    let wishes = possible.filter_map(|one| match one.write()? {
+        RouteCommand::Unregister(write) => Some((&write.key, one.began)),
+        _ => None,
+    });
+    wishes.into_grouping_map().min()
 }
 
 /// Expiries that a client saw applied while the lease was still valid.
@@ -223,10 +220,6 @@ pub(super) fn is_listed(key: &BrokerKey, list: &BrokerList) -> bool {
 }
 
 pub(super) fn ended_early(what: &str, renewal: &LeaseRenewal<'_>, seen: &Operation) -> String {
-    format!(
-        "a lease that holds until {:?} ended early: {what}\n    {}\n    {}",
-        renewal.until,
-        renewal.operation.line(),
-        seen.line()
-    )
+    let (until, renewal, seen) = (renewal.until, renewal.operation.line(), seen.line());
+    format!("a lease that holds until {until:?} ended early: {what}\n    {renewal}\n    {seen}")
 }

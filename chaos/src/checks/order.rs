@@ -16,10 +16,9 @@ use crate::history::{Call, Operation};
 pub(super) fn check(operations: &[Operation]) -> Vec<String> {
     let (moments, mut violations) = (Moments::new(operations), Vec::new());
     for (index, operation) in answered(operations, |one| one.began) {
-        let Some((earlier_index, earlier)) = moments.highest_before(operation.began) else {
-            continue;
-        };
-        if !holds(operation, index, earlier_index) {
+        if let Some((earlier_index, earlier)) = moments.highest_before(operation.began)
+            && !holds(operation, index, earlier_index)
+        {
             let (gap, first, second) =
                 (operation.began - earlier.ended, earlier.line(), operation.line());
             violations.push(format!(

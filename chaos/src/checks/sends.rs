@@ -29,9 +29,7 @@ pub(crate) fn check(
             }
             Outcome::Unknown(_) => None,
         };
-        if let Some(wrong) = wrong {
-            violations.push(format!("{wrong}:\n    {}", operation.line()));
-        }
+        violations.extend(wrong.map(|wrong| format!("{wrong}:\n    {}", operation.line())));
     }
     for (broker, ids) in stored {
         for id in ids.iter().filter(|id| !sent.contains(id.as_str())) {

@@ -119,8 +119,7 @@ pub fn late(
             let gone_by = if refused { silent.min(closed + bounds.refused) } else { silent };
             let listed = is_listed(&life.key, list);
             if !listed && steady.contains(&closing) {
-                let soonest = gone_at.get_or_insert(read.ended);
-                *soonest = read.ended.min(*soonest);
+                gone_at = Some(gone_at.unwrap_or(Duration::MAX).min(read.ended));
             }
             if read.began <= gone_by {
                 continue;

@@ -131,10 +131,8 @@ async fn break_log(fault: &ActiveFault<'_>, node: NodeId, output: LogOutput) -> 
     // From here on it is to be ended whatever happens, or it would keep that log.
     let failure = if let Err(error) = cluster.until_ready(node, READY_TIMEOUT).await {
         Some(format!("did not come up without its log: {error}"))
-    } else if leads(testbed, node).await {
-        None
     } else {
-        Some("did not come to lead without its log".to_owned())
+        (!leads(testbed, node).await).then(|| "did not come to lead without its log".to_owned())
     };
     if let Some(failure) = &failure {
         testbed.judge_log(Err(format!("replica {node} {failure}")));

@@ -12,6 +12,7 @@ use signpost_local::{Error, lock};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
+use self::Action::{CutFromAll, CutFromBrokers, CutFromReplicas, CutThenKill, Freeze, Kill, Stop};
 use super::events::History;
 use super::processes::{Processes, Program, Target};
 use crate::faults::kind::MessageRunKind::{BrokerFailover, Consumers};
@@ -43,16 +44,8 @@ enum Action {
 }
 
 /// What is done to the members of groups.
-const OF_MEMBERS: [Action; 8] = [
-    Action::CutThenKill,
-    Action::CutThenKill,
-    Action::Kill,
-    Action::Stop,
-    Action::Freeze,
-    Action::CutFromAll,
-    Action::CutFromBrokers,
-    Action::CutFromReplicas,
-];
+const OF_MEMBERS: [Action; 8] =
+    [CutThenKill, CutThenKill, Kill, Stop, Freeze, CutFromAll, CutFromBrokers, CutFromReplicas];
 
 /// A fault that was injected.
 #[derive(Debug, Clone, Display)]
@@ -82,7 +75,6 @@ type Choices = (&'static [Action], (u64, u64), (u64, u64));
 
 impl Injector<'_> {
     fn choices(&self, target: &Target) -> Choices {
-        use Action::{CutFromAll, Freeze, Kill, Stop};
         let of_members: &[Action] = if self.processes.can_cut_brokers() {
             &OF_MEMBERS
         } else {
@@ -145,13 +137,13 @@ impl Injector<'_> {
         let (processes, name) = (self.processes, target.name.as_str());
         let is_broker = |other: &Target| other.broker().is_some();
         match action {
-            Action::Kill => processes.kill(target).await,
-            Action::Stop => drop(processes.cluster.local.stop(name).await),
-            Action::Freeze => drop(processes.cluster.local.pause(name).await?),
-            Action::CutFromAll => processes.cut(target, |_| true).await?,
-            Action::CutFromBrokers => processes.cut(target, is_broker).await?,
-            Action::CutFromReplicas => processes.cut(target, |other| !is_broker(other)).await?,
-            Action::CutThenKill => {
+            Kill => processes.kill(target).await,
+            Stop => drop(processes.cluster.local.stop(name).await),
+            Freeze => drop(processes.cluster.local.pause(name).await?),
+            CutFromAll => processes.cut(target, |_| true).await?,
+            CutFromBrokers => processes.cut(target, is_broker).await?,
+            CutFromReplicas => processes.cut(target, |other| !is_broker(other)).await?,
+            CutThenKill => {
                 processes.cut(target, is_broker).await?;
                 sleep(CUT_BEFORE_KILL).await;
                 processes.kill(target).await;
@@ -159,9 +151,9 @@ impl Injector<'_> {
         }
         lasts.await;
         match action {
-            Action::Kill | Action::Stop => processes.start(target).await,
-            Action::Freeze => Ok(processes.cluster.local.resume(name)?),
-            Action::CutThenKill => {
+            Kill | Stop => processes.start(target).await,
+            Freeze => Ok(processes.cluster.local.resume(name)?),
+            CutThenKill => {
                 processes.cut(target, |_| false).await?;
                 processes.start(target).await
             }

@@ -265,11 +265,9 @@ async fn in_sync(
 }
 
 /// Tries until it succeeds, or time is up.
-async fn until<T, E, F>(attempt: impl Fn() -> F) -> Result<T, String>
-where
-    E: std::fmt::Display,
-    F: Future<Output = Result<T, E>>,
-{
+async fn until<T, E: std::fmt::Display, F: Future<Output = Result<T, E>>>(
+    attempt: impl Fn() -> F,
+) -> Result<T, String> {
     let ended = retry(PATIENCE, LOOK_INTERVAL, attempt).await;
     ended.map_err(|why| format!("after {} s without a fault: {why}", PATIENCE.as_secs()))
 }

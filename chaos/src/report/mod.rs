@@ -13,6 +13,7 @@ mod style;
 mod timeline;
 
 use chrono::DateTime;
+use itertools::Itertools as _;
 
 use crate::claims::Claim;
 use crate::faults::kind::FaultKind;
@@ -73,8 +74,7 @@ pub fn messages(run: &MessageRun, judgement: &Judgement, command: &str) -> Strin
     findings(&mut page, judgement);
     claims(&mut page, &judgement.claims);
     counts(&mut page, &judgement.coverage, &[]);
-    let faults: Vec<String> = run.faults.iter().map(ToString::to_string).collect();
-    page += &format!("<h2>What happened</h2><pre>{}</pre>", escaped(&faults.join("\n")));
+    page += &format!("<h2>What happened</h2><pre>{}</pre>", escaped(&run.faults.iter().join("\n")));
     page + "</main></html>"
 }
 
@@ -195,9 +195,8 @@ fn runs(page: &mut String, runs: &[FinishedRun]) {
     for run in runs {
         let verdict = run.judgement.verdict;
         // Beside the summary, in a directory of its own.
-        let parts: Vec<_> = run.report.components().rev().take(2).collect();
-        let names = parts.iter().rev().map(|part| part.as_os_str().to_string_lossy());
-        let (link, name) = (escaped(&names.collect::<Vec<_>>().join("/")), escaped(&run.name));
+        let link = run.report.iter().tail(2).map(|part| part.display()).join("/");
+        let (link, name) = (escaped(&link), escaped(&run.name));
         let figures = figures(&run.judgement).join("<td class=n>");
         *page += &format!("<tr><td><a href=\"{link}\">{name}</a><td class=n>{}", run.seed);
         *page += &format!("<td class={verdict}>{verdict}<td class=n>{figures}");

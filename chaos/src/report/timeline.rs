@@ -1,11 +1,9 @@
 //! The picture of a run: above, who led; below, what was done to them; then when nothing went through,
 //! and how long each call took. All on one axis of time.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use itertools::Itertools as _;
-use signpost_raft::machine::NodeId;
 
 use super::{escaped, grid_line, svg};
 use crate::faults::kind::Lane;
@@ -127,11 +125,9 @@ pub(super) fn draw(page: &mut String, run: &Run) {
 }
 
 fn replicas(picture: &mut Picture, run: &Run) {
-    let nodes: BTreeSet<NodeId> = run.seen.role_changes.iter().map(|change| change.node).collect();
-    for node in nodes {
+    let of_nodes = run.seen.role_changes.iter().into_group_map_by(|change| change.node);
+    for (node, own) in of_nodes.into_iter().sorted_by_key(|(node, _)| *node) {
         picture.name(&format!("replica {node}"));
-        let own: Vec<_> =
-            run.seen.role_changes.iter().filter(|change| change.node == node).collect();
         for (at, change) in own.iter().enumerate().filter(|(_, change)| change.role != GONE) {
             let until = own.get(at + 1).map_or(run.ended, |next| next.at);
             let (color, label) = match change.role.as_str() {
@@ -155,8 +151,7 @@ fn faults(picture: &mut Picture, run: &Run) {
         (Lane::Brokers, "brokers", "--brokers"),
         (Lane::Access, "access", "--candidate"),
     ] {
-        let records: Vec<_> =
-            run.faults.iter().filter(|record| record.kind.lane() == lane).collect();
+        let records = run.faults.iter().filter(|record| record.kind.lane() == lane).collect_vec();
         if records.is_empty() {
             continue;
         }
@@ -200,8 +195,7 @@ fn latencies(picture: &mut Picture, run: &Run) {
         let y = height_of(Duration::from_millis(millis));
         picture.svg += &grid_line(&format!("{millis} ms"), 8.0, LEFT, y, WIDTH);
     }
-    let calls: Vec<&Operation> =
-        run.evidence.operations.iter().filter(|one| !one.is_send()).collect();
+    let calls = run.evidence.operations.iter().filter(|one| !one.is_send()).collect_vec();
     let every = calls.len().div_ceil(DOTS_MAX).max(1);
     let unknown = calls.iter().filter(|one| matches!(one.outcome, Outcome::Unknown(_))).count();
     let every_unknown = unknown.div_ceil(DOTS_MAX).max(1);

@@ -167,11 +167,8 @@ pub(crate) async fn register_large(
     let key = clients.names.broker(format!("large-{number}"));
     // Whoever wants to know whether it is there finds it.
     let _listener = TcpListener::bind(serves_at).await?;
-    let topics = (0..(bytes / TOPIC_BYTES).max(1)).map(|topic| {
-        let name = format!("{}-{topic}-", key.name);
-        format!("{name:x<TOPIC_CHARS$}")
-    });
-    let topics: Vec<String> = topics.collect();
+    let names = (0..(bytes / TOPIC_BYTES).max(1)).map(|topic| format!("{}-{topic}-", key.name));
+    let topics: Vec<String> = names.map(|name| format!("{name:x<TOPIC_CHARS$}")).collect();
     let register = registration(&key, serves_at, &topics);
     let mebibytes = register.body.len() as f64 / f64::from(1 << 20);
     let mut wire = RemotingConnection::new(clients, replica.clone());

@@ -7,7 +7,7 @@ use hyper::Method;
 use serde_json::{Value, json};
 use signpost_client::types::headers;
 use signpost_local::http::{Reply, Request};
-use signpost_namesrv::routes::command::{BrokerKey, QueueConfig, RouteCommand};
+use signpost_namesrv::routes::command::{BrokerKey, QueueConfig, RouteCommand, Unregister};
 use signpost_raft::machine::Index;
 
 use crate::history::{Answer, Call, Outcome, Read, ReadTarget};
@@ -38,12 +38,8 @@ fn read(read: &Read) -> String {
         ReadTarget::Brokers => "/v1/brokers?".to_owned(),
     };
     query += if read.linearizable { "consistency=linearizable" } else { "consistency=local" };
-    if let Some(min_index) = read.min_index {
-        query += &format!("&min_index={min_index}");
-    }
-    if let Some(after) = read.after {
-        query += &format!("&index={after}&wait=500ms");
-    }
+    query.extend(read.min_index.map(|min_index| format!("&min_index={min_index}")));
+    query.extend(read.after.map(|after| format!("&index={after}&wait=500ms")));
     query
 }
 
@@ -75,13 +71,11 @@ fn write(command: &RouteCommand) -> Option<Request> {
             });
             (Method::PATCH, format!("{}/topics", broker(&patch.key)), Some(body))
         }
-        RouteCommand::Unregister(unregister) => {
-            let claim = unregister
-                .claim
-                .map(|claim| format!("incarnation={}&seq={}", claim.incarnation, claim.seq));
-            let epoch = unregister.epoch.map(|epoch| format!("epoch={epoch}"));
+        RouteCommand::Unregister(Unregister { key, claim, epoch }) => {
+            let claim = claim.map(|own| format!("incarnation={}&seq={}", own.incarnation, own.seq));
+            let epoch = epoch.map(|epoch| format!("epoch={epoch}"));
             let query: Vec<String> = claim.into_iter().chain(epoch).collect();
-            let path = format!("{}?{}", broker(&unregister.key), query.join("&"));
+            let path = format!("{}?{}", broker(key), query.join("&"));
             (Method::DELETE, path.trim_end_matches('?').to_owned(), None)
         }
         RouteCommand::SetWritePermission { cluster, broker_name, writable } => {

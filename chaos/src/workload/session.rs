@@ -77,12 +77,9 @@ impl ClientSession {
             self.claim = Claim { incarnation: self.claim.incarnation + 1, seq: 0 };
         }
         let claim = self.next_claim();
-        let mut chosen = BTreeMap::new();
-        for topic in topics {
-            if self.random.percent(60) {
-                chosen.insert(topic.clone(), self.queues());
-            }
-        }
+        let choose =
+            |topic: &String| self.random.percent(60).then(|| (topic.clone(), self.queues()));
+        let chosen = topics.iter().filter_map(choose).collect();
         registration(self.broker.clone(), claim, self.settings.lease_ttl, chosen)
     }
 
