@@ -67,9 +67,7 @@ fn wrong_key(option: &str, file: &Path, why: &str) -> Failure {
 /// The key in a text; if it has several, the one with the wanted AccessKey.
 fn signing_key(text: &str, wanted: Option<&str>) -> Result<SigningKey, String> {
     let mut keys = signing_keys(text)?;
-    if let Some(wanted) = wanted {
-        keys.retain(|key| key.access_key == wanted);
-    }
+    keys.retain(|key| wanted.is_none_or(|wanted| key.access_key == wanted));
     let names: Vec<&str> = keys.iter().map(|key| &*key.access_key).collect();
     match (&keys[..], wanted) {
         ([], Some(wanted)) => Err(format!("it has no accessKey {wanted}")),
@@ -119,8 +117,7 @@ fn read_line(line: &str, pairs: &mut Vec<Pair>) -> Result<(), String> {
 }
 
 fn pair_in_json(text: &str) -> Result<Pair, String> {
-    let object: Value =
-        serde_json::from_str(text).map_err(|_| "this is no JSON object".to_owned())?;
+    let object: Value = serde_json::from_str(text).map_err(|_| "this is no JSON object")?;
     Ok(["accessKey", "secretKey"].map(|name| object[name].as_str().map(str::to_owned)))
 }
 

@@ -4,8 +4,6 @@ use std::fs::File;
 use std::io::Read;
 use std::path::Path;
 
-pub(crate) use hex::encode as hex;
-
 /// How bytes stand for letters, as far as their beginning tells.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Encoding {
@@ -40,8 +38,7 @@ impl Encoding {
 
 /// Reads a file of at most `bytes_max`.
 pub(crate) fn read(path: &Path, bytes_max: u64) -> Result<String, String> {
-    let file = File::open(path).map_err(|error| error.to_string())?;
-    read_from(file, bytes_max)
+    read_from(File::open(path).map_err(|error| error.to_string())?, bytes_max)
 }
 
 /// Reads at most `bytes_max` from a file that is open.

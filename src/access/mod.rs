@@ -182,8 +182,7 @@ async fn give(
     let added = client.add_proof(credential, &prepared.proof).await;
     let added = added.map_err(|error| prepared.not_added(error))?.value;
     let shown = prepared.shown(credential, &added);
-    output::answer(format, &shown, || shown.for_people())?;
-    Ok(())
+    Ok(output::answer(format, &shown, || shown.for_people())?)
 }
 
 #[cfg(test)]

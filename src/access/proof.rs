@@ -131,12 +131,8 @@ impl ShownProof<'_> {
         let Self { credential, added, file, secret } = self;
         let ProofAdded { index, label } = added;
         let mut text = format!("{credential} has the proof {label}, at index {index}\n");
-        if let Some(file) = file {
-            text.push_str(&format!("the secret is in {}\n", file.display()));
-        }
-        if let Some(secret) = secret {
-            text.push_str(&format!("this secret is shown only now:\n{}", secret.text()));
-        }
+        text.extend(file.map(|file| format!("the secret is in {}\n", file.display())));
+        text.extend(secret.map(|it| format!("this secret is shown only now:\n{}", it.text())));
         text
     }
 }

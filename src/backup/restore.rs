@@ -97,11 +97,10 @@ pub(super) fn log_of(replica: &StoppedReplica) -> String {
 
 fn risks_of(former: &StoppedReplica) -> String {
     let others = former.members.iter().filter(|member| member.id != former.node_id);
-    let line = |id, peer: &str| {
-        format!("its member {id} at {} is down or has lost its data\n", peer.escape_debug())
-    };
-    let silent: String = others.map(|member| line(member.id, &member.peer)).collect();
-    silent
+    let silent = others.map(|it| {
+        format!("its member {} at {} is down or has lost its data\n", it.id, it.peer.escape_debug())
+    });
+    silent.collect::<String>()
         + "writes that only other replicas have are lost, even if they were acknowledged; among them may be \
            revocations of credentials\n\
            if another disk is left, use the one whose log has the highest term, and then the highest index\n\

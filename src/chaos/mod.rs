@@ -10,6 +10,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use itertools::Itertools as _;
 use serde::Serialize;
 use signpost_chaos::faults::kind::{FaultKind, MessageRunKind};
 use signpost_chaos::judge::{Judgement, judge};
@@ -27,6 +28,7 @@ use signpost_local::lock;
 use tokio::sync::oneshot;
 use tokio::time::interval;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 
 pub(crate) use self::options::ChaosArgs;
 use self::options::{ALL, command_of, planned_runs, scenario};
@@ -130,8 +132,8 @@ async fn run_series(options: &ChaosArgs, format: Format) -> Result<u8, Failure> 
     };
     let runs = series::run(planned, &place, &stop, told).await?;
     let summary = Summary::new(runs, &[]);
-    let given = std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned());
-    let command = format!("signpost {}", given.collect::<Vec<_>>().join(" "));
+    let mut given = std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned());
+    let command = format!("signpost {}", given.join(" "));
     std::fs::write(&options.report, report::summary(&summary, &command))?;
     let report = options.report.display();
     output::answer(format, &summary, || {
@@ -146,10 +148,8 @@ async fn with_progress<T>(
     run: impl AsyncFnOnce(oneshot::Sender<Watch>) -> T,
 ) -> T {
     let (live, seen) = oneshot::channel();
-    let showing = tokio::spawn(show(seen, duration));
-    let made = run(live).await;
-    showing.abort();
-    made
+    let _showing = AbortOnDropHandle::new(tokio::spawn(show(seen, duration)));
+    run(live).await
 }
 
 /// Shows what goes on, until it is aborted.
@@ -163,15 +163,15 @@ async fn show(seen: oneshot::Receiver<Watch>, duration: Duration) {
     loop {
         ticks.tick().await;
         let faults = lock(&live.clients.recorder.faults).clone();
-        let going_on: Vec<&str> =
-            faults.iter().filter(|one| one.ended.is_none()).map(|one| one.kind.name()).collect();
+        let going_on =
+            faults.iter().filter(|one| one.ended.is_none()).map(|one| one.kind.name()).join(", ");
         let leader = live.leader().map_or("no leader".to_owned(), |(_, id)| format!("{id} leads"));
         bar.set_position(live.clients.recorder.now().as_secs().min(duration.as_secs()));
         bar.set_message(format!(
             "{} operations, {} faults, {leader}; {}",
             live.clients.recorder.count(),
             faults.len(),
-            if going_on.is_empty() { "all well".to_owned() } else { going_on.join(", ") }
+            if going_on.is_empty() { "all well" } else { &going_on }
         ));
     }
 }

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
+use itertools::Itertools as _;
 use signpost_chaos::access::AccessChoice;
 use signpost_chaos::faults::kind::MessageRunKind;
 use signpost_chaos::scenario::{self, BUILT_IN, Scenario};
@@ -104,15 +105,9 @@ pub(crate) struct ChaosArgs {
 }
 
 pub(super) fn scenario(options: &ChaosArgs) -> Result<Scenario, Failure> {
-    let mut scenario = match &options.scenario {
-        None => Scenario::default(),
-        Some(name) => {
-            named(name).map_err(|why| Failure::usage(format!("scenario {name}: {why}")))?
-        }
-    };
-    if let Some(duration) = options.duration {
-        scenario.duration_s = duration.as_secs();
-    }
+    let read = |name| named(name).map_err(|why| Failure::usage(format!("scenario {name}: {why}")));
+    let mut scenario = options.scenario.as_deref().map(read).transpose()?.unwrap_or_default();
+    scenario.duration_s = options.duration.map_or(scenario.duration_s, |given| given.as_secs());
     if !options.faults.is_empty() {
         scenario.faults.clone_from(&options.faults);
     }
@@ -143,10 +138,9 @@ fn named(name: &str) -> Result<Scenario, String> {
         return built_in;
     }
     if !Path::new(name).is_file() {
-        let known: Vec<&str> = BUILT_IN.iter().map(|(name, _)| *name).collect();
+        let known = BUILT_IN.iter().map(|(name, _)| name).join(", ");
         return Err(format!(
-            "there is no such file, and no scenario of this name: there are {}, and all, which is each in turn, except soak and large",
-            known.join(", ")
+            "there is no such file, and no scenario of this name: there are {known}, and all, which is each in turn, except soak and large"
         ));
     }
     Scenario::read(&std::fs::read_to_string(name).map_err(|error| error.to_string())?)
@@ -222,11 +216,8 @@ fn parse_seeds(text: &str) -> Result<(u64, u64), String> {
     Ok((from, to))
 }
 
-fn parse_at_once(text: &str) -> Result<usize, String> {
-    match text.parse() {
-        Ok(count @ 1..=64) => Ok(count),
-        _ => Err("expected a number from 1 to 64".to_owned()),
-    }
+fn parse_at_once(text: &str) -> Result<usize, &'static str> {
+    text.parse().ok().filter(|n| (1..=64).contains(n)).ok_or("expected a number from 1 to 64")
 }
 
 #[cfg(test)]

@@ -80,7 +80,11 @@ pub(crate) async fn run(options: &ClusterArgs, format: Format) -> Result<u8, Fai
         ClusterAction::Status => return status(target, format).await,
         ClusterAction::Members => {
             let members = target.client()?.cluster_status().await?.value.members;
-            output::answer(format, &members, || member_table(&members))?;
+            let mut table = Table::new(["ID", "ROLE", "PEER", "HTTP", "REMOTING", "DISK"]);
+            for Member { id, role, peer, http, remoting, disk_id } in &members {
+                table.row([id, role, peer, http, remoting, disk_id]);
+            }
+            output::answer(format, &members, || table.to_string())?;
         }
         ClusterAction::Add { id, peer } => {
             let client = target.admin_client()?;
@@ -120,13 +124,11 @@ pub(crate) async fn run(options: &ClusterArgs, format: Format) -> Result<u8, Fai
         }
         ClusterAction::Alarms => {
             let alarms = target.client()?.alarms().await?.value;
-            output::answer(format, &alarms, || {
-                let mut table = Table::new(["ALARM", "AGE_MS", "DETAIL"]);
-                for alarm in &alarms.alarms {
-                    table.row([&alarm.kind, &cell(alarm.age_ms), &alarm.detail]);
-                }
-                table.to_string()
-            })?;
+            let mut table = Table::new(["ALARM", "AGE_MS", "DETAIL"]);
+            for alarm in &alarms.alarms {
+                table.row([&alarm.kind, &cell(alarm.age_ms), &alarm.detail]);
+            }
+            output::answer(format, &alarms, || table.to_string())?;
         }
         ClusterAction::Release { kind } => {
             let answer = target.admin_client()?.release_alarm(kind).await?.value;
@@ -134,10 +136,9 @@ pub(crate) async fn run(options: &ClusterArgs, format: Format) -> Result<u8, Fai
         }
         ClusterAction::FinishUpgrade => {
             let finished = target.admin_client()?.finish_upgrade().await?.value;
-            output::answer(format, &finished, || {
-                let UpgradeFinished { index, cluster_version } = finished;
-                format!("the cluster's version is {cluster_version}, at index {index}\n")
-            })?;
+            let UpgradeFinished { index, cluster_version } = finished;
+            let text = format!("the cluster's version is {cluster_version}, at index {index}\n");
+            output::answer(format, &finished, || text)?;
         }
     }
     Ok(OK)
@@ -146,12 +147,4 @@ pub(crate) async fn run(options: &ClusterArgs, format: Format) -> Result<u8, Fai
 async fn is_member(client: &Client, id: u64) -> Result<bool, Failure> {
     let members = client.cluster_status().await?.value.members;
     Ok(members.iter().any(|member| member.id == id))
-}
-
-fn member_table(members: &[Member]) -> String {
-    let mut table = Table::new(["ID", "ROLE", "PEER", "HTTP", "REMOTING", "DISK"]);
-    for Member { id, role, peer, http, remoting, disk_id } in members {
-        table.row([id, role, peer, http, remoting, disk_id]);
-    }
-    table.to_string()
 }

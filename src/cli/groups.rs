@@ -1,7 +1,5 @@
 //! `signpost groups`: broker groups, whose masters the name cluster elects.
 
-use std::fmt::Write as _;
-
 use clap::{Args, Subcommand};
 use signpost_client::types::{ElectMaster, GroupEntry, GroupMember};
 use signpost_options::Switch as _;
@@ -116,13 +114,10 @@ fn members(groups: &[GroupEntry]) -> String {
             table.row([&group.name, id, address, &role, &alive, &epoch, &bytes, &behind]);
         }
     }
-    let mut text = table.to_string();
-    for group in groups {
-        if let Some(problem) = &group.problem {
-            let _ = writeln!(text, "{} has no master that serves: {problem}", group.name);
-        }
-    }
-    text
+    let problems = groups.iter().filter_map(|GroupEntry { name, problem, .. }| {
+        Some(format!("{name} has no master that serves: {}\n", problem.as_ref()?))
+    });
+    table.to_string() + &problems.collect::<String>()
 }
 
 fn role(group: &GroupEntry, member: &GroupMember) -> String {

@@ -49,13 +49,11 @@ pub(crate) async fn run(options: &HealthArgs, format: Format) -> Result<u8, Fail
     };
     let probe = ask(&from_this_machine(&options.http_addr), path, options.timeout).await;
     let probe = probe.unwrap_or_else(|why| Probe { ok: false, reasons: vec![why] });
-    output::answer(format, &probe, || {
-        let mut text = format!("{}{healthy}\n", if probe.ok { "" } else { "not " });
-        for reason in &probe.reasons {
-            text.push_str(&format!("  {}\n", reason.replace(char::is_control, " ")));
-        }
-        text
-    })?;
+    let mut text = format!("{}{healthy}\n", if probe.ok { "" } else { "not " });
+    for reason in &probe.reasons {
+        text.push_str(&format!("  {}\n", reason.replace(char::is_control, " ")));
+    }
+    output::answer(format, &probe, || text)?;
     Ok(if probe.ok { OK } else { FAILED })
 }
 

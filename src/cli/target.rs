@@ -1,6 +1,6 @@
 //! What commands ask, and whom: the name cluster, its topics, how fresh an answer must be.
 
-use std::net::{SocketAddr, TcpStream};
+use std::net::TcpStream;
 use std::time::Duration;
 
 use clap::builder::NonEmptyStringValueParser;
@@ -176,8 +176,7 @@ impl Target {
             return given;
         }
         let is_there = |url: &String| {
-            let address: Option<SocketAddr> =
-                url.strip_prefix("http://").and_then(|a| a.parse().ok());
+            let address = url.strip_prefix("http://").and_then(|a| a.parse().ok());
             address.is_some_and(|at| TcpStream::connect_timeout(&at, CONNECT_PATIENCE).is_ok())
         };
         let there: Vec<String> = given.iter().filter(|url| is_there(url)).cloned().collect();

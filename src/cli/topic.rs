@@ -81,26 +81,22 @@ pub(crate) async fn run(options: &TopicArgs, format: Format) -> Result<u8, Failu
             let is_there = route.map_or(true, |answer| answer.value.is_some());
             let other = if is_there { String::new() } else { other_topic(&client, topic).await };
             let changed = client.remove_topic(topic).await?.value;
-            output::answer(format, &changed, || {
-                let index = changed.index;
-                let text = match is_there {
-                    true => format!("{topic} is deleted, at index {index}\n"),
-                    false => format!(
-                        "there was no topic {topic}, at index {index}{other}\n\
+            let index = changed.index;
+            let text = match is_there {
+                true => format!("{topic} is deleted, at index {index}\n"),
+                false => format!(
+                    "there was no topic {topic}, at index {index}{other}\n\
                          a broker that is away may still have it: delete it again when that broker is back\n"
-                    ),
-                };
-                text + &missing(&changed)
-            })?;
+                ),
+            };
+            output::answer(format, &changed, || text + &missing(&changed))?;
         }
         TopicAction::List { freshness } => {
             let answer = client.topics(freshness.mode()).await;
             let answer = answer.map_err(|error| freshness.unanswered(error))?;
-            output::answer(format, &answer.value, || {
-                let mut table = Table::new(["TOPIC"]);
-                answer.value.topics.iter().for_each(|topic| table.row([topic]));
-                table.to_string()
-            })?;
+            let mut table = Table::new(["TOPIC"]);
+            answer.value.topics.iter().for_each(|topic| table.row([topic]));
+            output::answer(format, &answer.value, || table.to_string())?;
         }
     }
     Ok(OK)

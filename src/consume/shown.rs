@@ -1,13 +1,12 @@
 //! A message as it is shown. Pure.
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 
 use serde::Serialize;
 use signpost_producer::decompress;
 use signpost_remoting::message::{StoredMessage, properties};
 
-use crate::text::{escaped, hex};
+use crate::text::escaped;
 use crate::units::utc_time;
 
 /// No body inflates to more here; brokers take up to 4 MiB unless told otherwise.
@@ -57,7 +56,7 @@ impl ShownMessage {
             reconsume_times: message.reconsume_times,
             flag: message.flag,
             properties: own.map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
-            body_hex: body.is_none().then(|| hex(&bytes)),
+            body_hex: body.is_none().then(|| hex::encode(&bytes)),
             body,
             body_problem,
         }
@@ -68,15 +67,10 @@ impl ShownMessage {
     pub(super) fn for_people(&self) -> String {
         let stored = utc_time(self.store_timestamp_ms);
         let mut line = format!("{stored} {}:{} {} ", self.broker, self.queue_id, self.queue_offset);
-        for (name, value) in &self.properties {
-            let _ = write!(line, " {name}={value}");
-        }
+        line.extend(self.properties.iter().map(|(name, value)| format!(" {name}={value}")));
         let body = self.body.as_ref().or(self.body_hex.as_ref()).map_or("", String::as_str);
-        if let Some(problem) = &self.body_problem {
-            let _ = write!(line, "  ({problem})");
-        }
-        let _ = write!(line, "  {body}");
-        escaped(&line, char::is_control) + "\n"
+        line.extend(self.body_problem.iter().map(|problem| format!("  ({problem})")));
+        escaped(&(line + "  " + body), char::is_control) + "\n"
     }
 }
 

@@ -1,10 +1,10 @@
 //! The acts in which something dies: the leader, a broker, and the master of a pair.
 
-use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use itertools::Itertools as _;
 use signpost_chaos::history::Operation;
 use signpost_chaos::stored;
 use signpost_client::RouteTable;
@@ -91,9 +91,8 @@ impl Story<'_> {
         self.cluster.local.until_ready(id, PATIENCE).await?;
         let (statuses, agree) = loop {
             let statuses = self.cluster.local.statuses().await;
-            let states: BTreeSet<_> =
-                statuses.values().flatten().map(|one| (one.applied, &one.digest)).collect();
-            let agree = states.len() == 1 && statuses.values().all(Option::is_some);
+            let mut states = statuses.values().flatten().map(|one| (one.applied, &one.digest));
+            let agree = states.all_equal_value().is_ok() && statuses.values().all(Option::is_some);
             // Replicas may have different digests at the same index, so in the end their statuses are shown.
             if agree || begun.elapsed() > PATIENCE {
                 break (statuses, agree);

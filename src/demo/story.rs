@@ -1,11 +1,11 @@
 //! What happens, in order. Each act says what it does, does it, and says what came of it. Here are
 //! the acts without a failure; the others are in [`super::deaths`].
 
-use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
+use itertools::Itertools as _;
 use signpost_chaos::history::Operation;
 use signpost_chaos::stored;
 use signpost_client::types::{BrokerEntry, TopicConfig};
@@ -102,8 +102,7 @@ impl<'a> Story<'a> {
             brokers.iter().map(|broker| (broker.name.clone(), broker.epoch)).collect::<Vec<_>>()
         };
         let registered = self.registered().await?;
-        for broker in &registered {
-            let (name, address, epoch) = (&broker.name, &broker.address, broker.epoch);
+        for BrokerEntry { name, address, epoch, .. } in &registered {
             say(format!("{name} at {address}: registered by log entry {epoch}."));
         }
         let quiet = ttl.mul_f64(1.5);
@@ -212,8 +211,7 @@ pub(super) fn say(what: impl fmt::Display) {
 
 /// Whether there are answers, and all have the same bytes, changed last at the same index.
 fn are_equal(answers: &[Answer]) -> bool {
-    let kinds: BTreeSet<_> = answers.iter().map(|a| (a.status, a.modified(), &a.body)).collect();
-    kinds.len() == 1
+    answers.iter().map(|a| (a.status, a.modified(), &a.body)).all_equal_value().is_ok()
 }
 
 /// The topic's route at each replica, by linearizable reads, once all answer at one index.
@@ -268,10 +266,9 @@ impl fmt::Display for Verdict {
             let mark = if *kept { "kept  " } else { "BROKEN" };
             writeln!(f, "  {mark}  {promise:<width$}  {figures}")?;
         }
-        let broken = self.findings.iter().filter(|finding| !finding.kept).count();
-        match broken {
+        match self.findings.iter().filter(|finding| !finding.kept).count() {
             0 => write!(f, "All {} promises were kept.", self.findings.len()),
-            _ => write!(f, "{broken} of {} promises were BROKEN.", self.findings.len()),
+            broken => write!(f, "{broken} of {} promises were BROKEN.", self.findings.len()),
         }
     }
 }

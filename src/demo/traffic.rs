@@ -43,11 +43,10 @@ impl Traffic {
         let (recorder, stop) = (Recorder::new(usize::MAX), CancellationToken::new());
         let (producer, topic) = (producer.clone(), topic.to_owned());
         let (to, end) = (recorder.clone(), stop.clone());
-        let mut tasks = JoinSet::new();
-        tasks.spawn(async move {
+        let sending = async move {
             sends::send(act, &producer, &topic, SEND_INTERVAL, &to, &end).await;
-        });
-        Self { recorder, stop, tasks }
+        };
+        Self { recorder, stop, tasks: JoinSet::from_iter([sending]) }
     }
 
     /// Writes one key after the other to the name service, too.

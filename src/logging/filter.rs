@@ -39,8 +39,7 @@ fn directives(text: &str) -> Result<Vec<String>, String> {
             continue;
         }
         // A crate's name may have `-` where its modules have `_`.
-        let part = part.replace('-', "_");
-        let part = part.as_str();
+        let part = &*part.replace('-', "_");
         match part.rsplit_once('=') {
             Some((target, word)) => {
                 let level = level(word).ok_or_else(|| no_level(word))?;

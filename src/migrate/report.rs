@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use itertools::Itertools as _;
 use serde::Serialize;
 
 use super::compare::{Difference, Finding, Kind, Side};
@@ -91,7 +92,7 @@ impl Report {
     /// The servers of these sides, as stock programs take them.
     fn list(&self, is_meant: impl Fn(Side) -> bool) -> String {
         let meant = self.servers.iter().filter(|server| is_meant(server.side));
-        meant.map(|server| &*server.address).collect::<Vec<_>>().join(";")
+        meant.map(|server| &*server.address).join(";")
     }
 
     fn of(&self, side: Side) -> impl Iterator<Item = &ServerState> {
@@ -238,13 +239,11 @@ impl fmt::Display for Report {
             }
             writeln!(f, "\n{table}")?;
         }
-        let named: Vec<_> =
-            self.namespaces.iter().take(NAMESPACES_SHOWN).map(|n| excerpt(n)).collect();
-        let more = if self.namespaces.len() > named.len() { ", …" } else { "" };
+        let named = self.namespaces.iter().take(NAMESPACES_SHOWN).map(|n| excerpt(n)).join(", ");
+        let more = if self.namespaces.len() > NAMESPACES_SHOWN { ", …" } else { "" };
         writeln!(
             f,
-            "KV namespaces compared: {}{more}. Name others by --namespace or --namespaces-of.",
-            named.join(", ")
+            "KV namespaces compared: {named}{more}. Name others by --namespace or --namespaces-of."
         )?;
         self.notes.iter().try_for_each(|note| writeln!(f, "{}", printable(note)))?;
         let may = if self.ready { "may" } else { "may NOT yet" };

@@ -167,8 +167,7 @@ impl Lines {
         let (encoding, mark) = Encoding::of(&start);
         let rest = std::mem::replace(&mut self.reader, Box::new(tokio::io::empty()));
         self.reader = Box::new(io::Cursor::new(start.split_off(mark)).chain(rest));
-        self.encoding = Some(encoding);
-        Ok(encoding)
+        Ok(*self.encoding.insert(encoding))
     }
 
     /// The next line with its end; empty at the end of the file.

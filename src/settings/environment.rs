@@ -63,9 +63,8 @@ pub(crate) fn doubtful_variables(
         // A short name is not like another one only because both are short: Kubernetes sets SIGNPOST_PORT
         // for a service named signpost.
         let slips_max = SLIPS_MAX.min((name.len() - PREFIX.len()) / 3);
-        let nearest =
-            known.iter().min_by_key(distance).filter(|other| distance(other) <= slips_max);
-        if let Some(nearest) = nearest.filter(|nearest| *nearest != name) {
+        let nearest = known.iter().min_by_key(distance);
+        if let Some(nearest) = nearest.filter(|other| (1..=slips_max).contains(&distance(other))) {
             problems.push(format!("environment variable {name} sets no option; is it {nearest}?"));
         }
     }

@@ -26,9 +26,7 @@ impl Attempt {
         if !matches!(error.kind(), ErrorKind::InvalidValue | ErrorKind::ValueValidation) {
             return None;
         }
-        let Some(ContextValue::String(shown)) = error.get(ContextKind::InvalidArg) else {
-            return None;
-        };
+        let ContextValue::String(shown) = error.get(ContextKind::InvalidArg)? else { return None };
         let option = shown.split([' ', '=', '[']).next()?.strip_prefix("--")?;
         let value = error.get(ContextKind::InvalidValue);
         let is_bare = matches!(value, Some(ContextValue::String(value)) if value.is_empty());
@@ -75,11 +73,9 @@ impl Attempt {
 pub(super) fn with_place(mut error: clap::Error) -> clap::Error {
     if let Some(ContextValue::String(name)) = error.get(ContextKind::InvalidSubcommand) {
         let tree = Cli::command();
-        let owners =
-            tree.get_subcommands().filter(|command| command.find_subcommand(name).is_some());
-        let tips: Vec<_> = owners
-            .map(|owner| format!("there is `signpost {} {name}`", owner.get_name()).into())
-            .collect();
+        let owners = tree.get_subcommands().filter(|owner| owner.find_subcommand(name).is_some());
+        let tips = owners.map(|owner| format!("there is `signpost {owner} {name}`").into());
+        let tips: Vec<_> = tips.collect();
         if !tips.is_empty() {
             error.insert(ContextKind::Suggested, ContextValue::StyledStrs(tips));
         }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use itertools::Itertools as _;
 use serde::Serialize;
 use signpost_client::types::{Alarm, Alarms, ClusterStatus, Probe};
 
@@ -116,12 +117,8 @@ fn judge(mut replicas: Vec<ReplicaReport>) -> ClusterReport {
     let answering = voters.iter().filter_map(|voter| answers_of(voter.id).next()).count();
     let is_minority = !voters.is_empty() && 2 * answering <= voters.len();
     let minority = is_minority.then_some((answering, voters.len()));
-    let mut clusters: BTreeMap<String, Vec<u64>> = BTreeMap::new();
-    for status in &statuses {
-        if let Some(cluster) = &status.cluster {
-            clusters.entry(cluster.clone()).or_default().push(status.node_id);
-        }
-    }
+    let ids = statuses.iter().filter_map(|status| Some((status.cluster.clone()?, status.node_id)));
+    let mut clusters = BTreeMap::from_iter(ids.into_group_map());
     if clusters.len() == 1 {
         clusters.clear();
     }
@@ -136,9 +133,7 @@ fn report_table(report: &ClusterReport) -> String {
         format!("only {answering} of {voters} voters answered, too few for a quorum\n")
     });
     for ReplicaReport { http, answer, reasons } in &report.replicas {
-        for reason in reasons {
-            notes.push_str(&format!("{http}: {reason}\n"));
-        }
+        notes.extend(reasons.iter().map(|reason| format!("{http}: {reason}\n")));
         match answer {
             ReplicaAnswer::Status(status) => {
                 let ClusterStatus { node_id, role, term, leader, applied, digest, .. } = status;
@@ -153,8 +148,7 @@ fn report_table(report: &ClusterReport) -> String {
     if !report.clusters.is_empty() {
         notes.push_str("these replicas belong to different clusters:\n");
         for (cluster, ids) in &report.clusters {
-            let ids: Vec<String> = ids.iter().map(u64::to_string).collect();
-            notes.push_str(&format!("  {cluster}: replica {}\n", ids.join(", ")));
+            notes.push_str(&format!("  {cluster}: replica {}\n", ids.iter().join(", ")));
         }
     }
     for Alarm { kind, detail, .. } in &report.alarms {
