@@ -15,6 +15,16 @@ pub(crate) fn milliseconds(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
+/// Lists the first five names and counts the others. Returns `None` if there are no names.
+pub(crate) fn name_some<'n>(names: impl Iterator<Item = &'n str>) -> Option<String> {
+    let mut names = names.fuse();
+    let named: Vec<&str> = names.by_ref().take(5).collect();
+    (!named.is_empty()).then(|| match names.count() {
+        0 => named.join(", "),
+        more => format!("{} and {more} more", named.join(", ")),
+    })
+}
+
 /// A broker that renews its lease.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Heartbeat {

@@ -46,10 +46,8 @@ impl Assembly {
         config.validate()?;
         let key_file = config.remoting.secrets_key_file.as_deref();
         let secrets_key = key_file.map(SecretsKey::load).transpose().map_err(|why| {
-            ServiceError::invalid(
-                "secrets-key-file",
-                format!("a file made by `signpost certs`, but {why}"),
-            )
+            let expected = format!("a file made by `signpost certs`, but {why}");
+            ServiceError::invalid("secrets-key-file", expected)
         })?;
         let observer = Observer::default();
         let told = Arc::clone(&observer);

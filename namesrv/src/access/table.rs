@@ -76,9 +76,7 @@ impl AccessTable {
     pub(crate) fn role_of(&self, identity: &Identity) -> AccessRole {
         match identity {
             Identity::Operator { .. } => AccessRole::Admin,
-            _ => self
-                .credential_of(identity)
-                .map_or(AccessRole::Anonymous, |credential| credential.role),
+            _ => self.credential_of(identity).map_or(AccessRole::Anonymous, |known| known.role),
         }
     }
 

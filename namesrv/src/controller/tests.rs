@@ -242,12 +242,8 @@ fn any_command(random: &mut Random, group: Option<&Group>) -> RouteCommand {
         29 => GroupChange::Prefer(Some(id)),
         30 if random.one_in(10) => GroupChange::Adopt { master_epoch: master_epoch + 1 },
         _ => {
-            let mut register = Register {
-                address,
-                protocol: Protocol::Remoting,
-                claim: None,
-                ..registration("a", 1, &["T", "U"])
-            };
+            let (protocol, sample) = (Protocol::Remoting, registration("a", 1, &["T", "U"]));
+            let mut register = Register { address, protocol, claim: None, ..sample };
             register.key.id = if random.one_in(2) { 0 } else { id };
             register.data_version.state_version = master_epoch.into();
             return RouteCommand::Register(register);

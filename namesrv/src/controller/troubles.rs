@@ -10,14 +10,13 @@ use tokio::time::Instant;
 
 use super::calls::GroupState;
 use crate::alarms::{Alarms, GROUP_WITH_ONE_COPY, GROUP_WITHOUT_MASTER};
+use crate::answers::name_some;
 use crate::service::NameService;
 
 /// A group that begins, or a master that restarts, raises no alarm.
 const WITHOUT_MASTER_FOR: Duration = Duration::from_secs(5);
 /// Nor does a slave that catches up after an election.
 const ONE_COPY_FOR: Duration = Duration::from_secs(60);
-/// How many groups an alarm names.
-const GROUPS_NAMED: usize = 5;
 /// Topics are explained without a leader, too, so its answer is not awaited for long.
 const PATIENCE: Duration = Duration::from_secs(1);
 
@@ -67,14 +66,8 @@ impl Troubles {
             .map(|name| before.remove_entry(name).unwrap_or_else(|| (name.to_owned(), now)))
             .collect();
         let lasting = trouble.since.iter().filter(|(_, since)| now - **since >= patience);
-        let lasting: Vec<&str> = lasting.map(|(name, _)| &**name).collect();
-        let detail = (!lasting.is_empty()).then(|| {
-            let named = lasting[..lasting.len().min(GROUPS_NAMED)].join(", ");
-            match lasting.len().saturating_sub(GROUPS_NAMED) {
-                0 => format!("{named}: {advice}"),
-                more => format!("{named} and {more} more: {advice}"),
-            }
-        });
+        let named = name_some(lasting.map(|(name, _)| &**name));
+        let detail = named.map(|named| format!("{named}: {advice}"));
         if detail == trouble.said {
             return;
         }

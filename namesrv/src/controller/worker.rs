@@ -127,13 +127,8 @@ impl NameService {
             self.gather_groups(&mut wanted).await;
         }
         let reconciled = wanted.into_iter().map(|state| self.reconcile_watched(state));
-        let mut reconciled =
-            stream::iter(reconciled.collect::<Vec<_>>()).buffer_unordered(GROUPS_AT_ONCE);
-        let mut states = Vec::new();
-        while let Some(state) = reconciled.next().await {
-            notices.send_due(self, &state);
-            states.push(state);
-        }
+        let done = stream::iter(reconciled.collect::<Vec<_>>()).buffer_unordered(GROUPS_AT_ONCE);
+        let states: Vec<_> = done.inspect(|state| notices.send_due(self, state)).collect().await;
         troubles.follow(self, &states);
         calm_for
     }

@@ -69,12 +69,10 @@ pub(super) fn delete_topic(Admitted { shared, caller, request, .. }: Admitted<'_
         let Ok(header) = DeleteTopicHeader::from_ext(&request.ext) else { return Ok(done()) };
         let DeleteTopicHeader { topic, cluster_name } = header;
         let cluster = cluster_name.filter(|cluster| !cluster.is_empty());
-        let (consistency, min_index) = (Consistency::Linearizable, None);
-        let read = ReadOptions { consistency, min_index, deadline };
         let patience = deadline.min(Instant::now() + REPORTED_WITHIN);
         let delete = || async {
             loop {
-                let tables = &shared.service.reads().read(&read).await?.view.tables;
+                let tables = &shared.service.reads().latest(deadline).await?.view.tables;
                 let (keeping, others) = routed_brokers(tables, &topic, cluster.as_deref());
                 match keeping.first() {
                     Some(_) if Instant::now() + RETRY_INTERVAL < patience => {}

@@ -28,7 +28,6 @@ use crate::controller::{
     Beat, GroupCall, GroupState, Permission, Progress, RepeatedBeat, in_sync_body, master_header,
 };
 use crate::errors::ServiceError;
-use crate::reads::{Consistency, ReadOptions};
 use crate::routes::command::{BrokerKey, BrokerName, ClusterName};
 use crate::routes::group::{Group, GroupRefusal, MEMBER_ID_MAX};
 use crate::service::caller::AdmittedCaller;
@@ -253,9 +252,7 @@ fn read_group(
     let service = Arc::clone(&shared.service);
     let deadline = tokio::time::Instant::now() + shared.config.write_patience / 2;
     Ok(Reply::later(async move {
-        let read =
-            ReadOptions { consistency: Consistency::Linearizable, min_index: None, deadline };
-        match service.reads().read(&read).await {
+        match service.reads().latest(deadline).await {
             Ok(reading) => answer(reading.view.tables.group(&name).map(|group| &**group)),
             Err(error) => unanswered(&error),
         }

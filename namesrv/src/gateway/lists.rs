@@ -54,14 +54,10 @@ pub(super) fn topics_of_cluster(
 /// Handles GET_SYSTEM_TOPIC_LIST_FROM_NS (304). It returns the names of clusters and brokers, which are also topics,
 /// and the address of any broker, which knows the other system topics.
 pub(super) fn system_topics(tables: &RouteTables, _: &RemotingCommand) -> RemotingCommand {
-    let mut names = BTreeSet::new();
-    for (cluster, brokers) in tables.clusters() {
-        names.insert(cluster);
-        names.extend(brokers);
-    }
+    let names = tables.clusters().flat_map(|(cluster, brokers)| brokers.chain([cluster]));
     let addresses = tables.brokers().flat_map(|(_, row)| row.addresses.values());
     let broker_addr = addresses.map(|slot| slot.address.to_string()).next();
-    topic_list(names, broker_addr)
+    topic_list(BTreeSet::from_iter(names), broker_addr)
 }
 
 /// Handles GET_UNIT_TOPIC_LIST (311), GET_HAS_UNIT_SUB_TOPIC_LIST (312) and GET_HAS_UNIT_SUB_UNUNIT_TOPIC_LIST (313).

@@ -51,9 +51,8 @@ pub(crate) fn explain(
     findings.extend(of_lone_slaves(tables, topic));
     let named = findings.iter().filter_map(|finding| finding.broker.as_deref());
     let named: BTreeSet<&str> = named.chain(routed).collect();
-    let of_groups: Vec<Finding> =
-        named.into_iter().filter_map(|broker| of_group(tables, broker)).collect();
-    findings.extend(of_groups);
+    let of_groups = named.into_iter().filter_map(|broker| of_group(tables, broker));
+    findings.extend(of_groups.collect::<Vec<_>>());
     if tables.topic(topic).is_none() && findings.is_empty() {
         findings.push(of_unknown_topic(tables, topic));
     }

@@ -137,12 +137,9 @@ fn register_of(
         names::address("haAddress", &ha_address)?;
     }
     let filter_servers = body.filter_servers.as_deref().unwrap_or_default();
-    let fit = filter_servers.len() <= FILTER_SERVERS_MAX;
-    require(
-        fit,
-        "filterServers",
-        format_args!("a list of at most {FILTER_SERVERS_MAX} addresses"),
-    )?;
+    let max = FILTER_SERVERS_MAX;
+    let fit = filter_servers.len() <= max;
+    require(fit, "filterServers", format_args!("a list of at most {max} addresses"))?;
     for (at, server) in filter_servers.iter().enumerate() {
         names::address(format_args!("filterServers[{at}]"), server)?;
     }
@@ -211,12 +208,11 @@ fn topics<T, U, C: FromIterator<(String, U)>>(
 }
 
 fn queue_config(topic: &str, config: &types::TopicConfig) -> Checked<QueueConfig> {
-    let &types::TopicConfig { read_queue_nums, write_queue_nums, perm, topic_sys_flag, order } =
+    let &types::TopicConfig { read_queue_nums, write_queue_nums, perm, topic_sys_flag, .. } =
         config;
     let numbers = [read_queue_nums, write_queue_nums, perm, topic_sys_flag];
     names::queues(format_args!("topics.{}", Excerpt(topic)), numbers)?;
-    let (read_queues, write_queues) = (read_queue_nums, write_queue_nums);
-    Ok(QueueConfig { read_queues, write_queues, perm, sys_flag: topic_sys_flag, order })
+    Ok(crate::topics::queues_of(config))
 }
 
 fn data_version(version: types::DataVersion) -> DataVersion {

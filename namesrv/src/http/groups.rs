@@ -11,7 +11,6 @@ use super::request::{ApiRequest, BrokerPath, CallerRequest, broker_key};
 use crate::answers::{Written, milliseconds};
 use crate::controller::{Beat, GroupCall, GroupState, Progress, roles_of};
 use crate::errors::ServiceError;
-use crate::reads::{Consistency, ReadOptions};
 use crate::routes::command::BrokerKey;
 use crate::routes::group::MEMBER_ID_MAX;
 
@@ -97,9 +96,7 @@ pub(super) async fn join(mut request: MemberRequest) -> HttpResult {
     names::broker_or_cluster("store", &store)?;
     let (service, caller) = (&request.api.service, &request.sender);
     let named = (Some(key.cluster.clone()), key.name.clone());
-    let read =
-        ReadOptions { consistency: Consistency::Linearizable, min_index: None, deadline: due };
-    let group = service.reads().read(&read).await?.view.tables.group(&key.name).cloned();
+    let group = service.reads().latest(due).await?.view.tables.group(&key.name).cloned();
     if key.id == 0 {
         // The answer to an earlier claim may have been lost.
         let check_code = format!("{};{store}", log.address);

@@ -13,7 +13,6 @@ use super::request::ApiRequest;
 use crate::errors::{ServiceError, Unavailable};
 use crate::log::{Status, removed};
 use crate::mutex::lock;
-use crate::reads::{Consistency, ReadOptions};
 
 /// A replica that has not caught up since its start is not ready for so long, if no leader is known. Then it serves
 /// what it has.
@@ -36,12 +35,8 @@ pub(super) async fn ready(mut request: ApiRequest) -> HttpResult {
         since.map_or(Duration::ZERO, |since| since.elapsed())
     };
     let mut reasons = reasons(&status, leaderless);
-    if quorum {
-        let (consistency, deadline) = (Consistency::Linearizable, request.deadline.at);
-        let read = ReadOptions { consistency, min_index: None, deadline };
-        if let Err(error) = api.service.reads().read(&read).await {
-            reasons.push(error.to_string());
-        }
+    if quorum && let Err(error) = api.service.reads().latest(request.deadline.at).await {
+        reasons.push(error.to_string());
     }
     let ok = reasons.is_empty();
     // These are no reason to send requests elsewhere: the replica answers local reads, and the others are no better.

@@ -133,6 +133,7 @@ impl ReplicaMetrics {
         let lessor = &lessor.counters;
         let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         let (confirmed, failed) = rounds.counts();
+        let elected = "Masters that this replica has elected";
         let renewed_at_once = "Times that leases were granted anew for want of a quorum";
         out.counters([
             ("leases_renewed", "Leases renewed here", read(&lessor.renewed)),
@@ -142,11 +143,7 @@ impl ReplicaMetrics {
             ("registrations_begun", "Registrations that began", read(&counters.registered)),
             ("rounds_confirmed", "Calls that got a confirmed read-index round", confirmed),
             ("rounds_failed", "Calls whose read-index round was not confirmed", failed),
-            (
-                "masters_elected",
-                "Masters that this replica has elected",
-                read(&controller.elections),
-            ),
+            ("masters_elected", elected, read(&controller.elections)),
             ("forwards", "Calls forwarded to a leader", read(&counters.forwards)),
             ("forwards_failed", "Forwarded calls without answer", read(&counters.forwards_failed)),
             ("forwarded", "Calls answered for other replicas", read(&counters.forwarded)),

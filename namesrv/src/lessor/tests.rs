@@ -331,10 +331,8 @@ async fn an_expiry_of_a_former_epoch_is_refused_and_harms_nobody() {
     let (scene, old) = Scene::with_an_expiry_under_way().await;
     let late = scene.heartbeat("a", old);
     // The broker was restarted meanwhile.
-    let restarted = Register {
-        claim: Some(Claim { incarnation: 2, seq: 1 }),
-        ..registration("a", 1, &["TopicA"])
-    };
+    let claim = Some(Claim { incarnation: 2, seq: 1 });
+    let restarted = Register { claim, ..registration("a", 1, &["TopicA"]) };
     scene.log.apply(RouteCommand::Register(restarted));
     scene.log.set_proposals(Proposals::Apply);
     assert!(scene.log.decide(Decision::Apply));

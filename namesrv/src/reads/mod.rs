@@ -140,6 +140,15 @@ impl Reads {
         Ok(ViewWithFreshness { view, freshness })
     }
 
+    /// Reads tables that have every write which was acknowledged before this call.
+    pub(crate) async fn latest(
+        &self,
+        deadline: Instant,
+    ) -> Result<ViewWithFreshness, ServiceError> {
+        let consistency = Consistency::Linearizable;
+        self.read(&ReadOptions { consistency, min_index: None, deadline }).await
+    }
+
     /// The routes of these topics, all at one index. With a `wait`, it returns when one of them has changed.
     ///
     /// # Errors

@@ -19,13 +19,10 @@ impl Scene {
         self.log.apply(RouteCommand::Register(registration(broker, seq, topics))).index
     }
 
-    fn read(&self, consistency: Consistency) -> ReadOptions {
-        ReadOptions { consistency, min_index: None, deadline: self.deadline() }
-    }
-
     /// Reads the route of "T", in a task of its own.
     fn route(&self, consistency: Consistency, wait: Option<WaitForChange>) -> Reading {
-        let (service, read) = (Arc::clone(&self.service), self.read(consistency));
+        let service = Arc::clone(&self.service);
+        let read = ReadOptions { consistency, min_index: None, deadline: self.deadline() };
         tokio::spawn(async move { service.reads().routes(&["T".to_owned()], &read, wait).await })
     }
 
@@ -45,8 +42,7 @@ async fn a_linearizable_read_sees_what_was_written_before_its_round_ended() {
     let scene = Scene::new();
     scene.log.set_rounds(Rounds::Delay(Duration::from_millis(50)));
     let service = Arc::clone(&scene.service);
-    let read = scene.read(Consistency::Linearizable);
-    let reading = tokio::spawn(async move { service.reads().read(&read).await });
+    let reading = tokio::spawn(async move { service.reads().latest(service.deadline()).await });
     pause().await;
     let index = scene.put("a", 1, &["T"]);
     let reading = reading.await.expect("no panic").expect("confirmed");
@@ -130,9 +126,8 @@ async fn answers_are_made_once_for_each_change() {
 async fn reads_that_wait_for_a_quorum_are_bounded_and_crowd_out_no_round_of_the_leader() {
     let scene = Scene::with(|config| config.limits.reads_waiting = 1);
     scene.log.set_rounds(Rounds::Hold);
-    let read = scene.read(Consistency::Linearizable);
     let service = Arc::clone(&scene.service);
-    let waiting = tokio::spawn(async move { service.reads().read(&read).await });
+    let waiting = tokio::spawn(async move { service.reads().latest(service.deadline()).await });
     pause().await;
     let refused = scene.route(Consistency::Linearizable, None).await.expect("no panic");
     assert_eq!(refused.expect_err("one waits").wire().status, 429);

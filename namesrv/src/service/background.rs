@@ -77,14 +77,10 @@ impl NameService {
         let mut status = self.log.watch();
         let mut trouble = None;
         loop {
-            let now = status.borrow_and_update().trouble.clone();
-            if now != trouble {
-                self.alarms.follow(now.as_ref());
-                trouble = now;
-            }
-            if status.changed().await.is_err() {
-                return;
-            }
+            let changed = status.wait_for(|status| status.trouble != trouble);
+            let Ok(now) = changed.await.map(|status| status.trouble.clone()) else { return };
+            self.alarms.follow(now.as_ref());
+            trouble = now;
         }
     }
 

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 
 use super::NameService;
 use crate::access::Caller;
-use crate::answers::Written;
+use crate::answers::{Written, name_some};
 use crate::errors::{ServiceError, Unavailable};
 use crate::log::Role;
 use crate::mutex::lock;
@@ -26,8 +26,6 @@ use crate::topics::is_of_brokers;
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 /// Between two log entries that say how much of a drain is left.
 const COUNT_INTERVAL: Duration = Duration::from_secs(60);
-/// How many topics a refusal names.
-const TOPICS_NAMED: usize = 5;
 
 /// What a replica knows of drains beside the tables.
 #[derive(Debug, Default)]
@@ -119,28 +117,18 @@ pub(crate) fn refuse_unsafe_drain(
 ) -> Result<(), ServiceError> {
     let mut reasons = Vec::new();
     let last = tables.written_only_to(broker).filter(|topic| !is_of_brokers(tables, topic));
-    if let Some(topics) = name_some(last) {
+    if let Some(topics) = name_some(last.map(AsRef::as_ref)) {
         reasons.push(format!(
             "{broker} has the last writable queues of {topics}: create queues on another broker \
              first, or force the drain, and sends will fail"
         ));
     }
     let is_pinned = |topic: &&Name| tables.is_pinned_to(topic, broker, with_order_conf);
-    if let Some(topics) = name_some(tables.topics_of(broker).filter(is_pinned)) {
+    if let Some(topics) = name_some(tables.topics_of(broker).filter(is_pinned).map(AsRef::as_ref)) {
         reasons.push(format!(
             "{broker} is in the order configuration or static mapping of {topics}: take it out \
              first, or force the drain, and stock producers will still send to it"
         ));
     }
     if reasons.is_empty() { Ok(()) } else { Err(Unavailable::Refused(reasons.join("; ")).into()) }
-}
-
-/// Names the first topics and counts the others. Returns `None` if there are no topics.
-fn name_some<'t>(topics: impl Iterator<Item = &'t Name>) -> Option<String> {
-    let topics: Vec<&str> = topics.map(|topic| &**topic).collect();
-    let mut named = topics[..topics.len().min(TOPICS_NAMED)].join(", ");
-    if topics.len() > TOPICS_NAMED {
-        named += &format!(" and {} more", topics.len() - TOPICS_NAMED);
-    }
-    (!topics.is_empty()).then_some(named)
 }

@@ -32,7 +32,7 @@ pub(crate) mod system;
 mod worker;
 
 pub(crate) use self::holders::{holders, routed_brokers};
-pub(crate) use self::settings::changed as changed_queues;
+pub(crate) use self::settings::{changed as changed_queues, queues_of};
 pub(crate) use self::system::is_of_brokers;
 
 #[cfg(test)]

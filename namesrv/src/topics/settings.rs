@@ -35,7 +35,7 @@ pub(super) fn config_of(queues: &QueueConfig) -> TopicConfig {
 }
 
 /// The queues in the form of the tables.
-pub(super) fn queues_of(config: &TopicConfig) -> QueueConfig {
+pub(crate) fn queues_of(config: &TopicConfig) -> QueueConfig {
     QueueConfig {
         read_queues: config.read_queue_nums,
         write_queues: config.write_queue_nums,

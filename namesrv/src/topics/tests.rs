@@ -307,12 +307,8 @@ async fn a_deletion_is_not_remembered_after_another_leader_has_made_the_topic_an
     let scene = Scene::on_loopback(|_| ());
     let anew =
         RouteCommand::PutTopic { topic: "T".into(), brokers: [("a".into(), queues())].into() };
-    let broker = Broker {
-        meanwhile: Some((scene.log.clone(), anew)),
-        fails: Some("no"),
-        ..Broker::default()
-    };
-    scene.start(broker, &["T"]).await;
+    let meanwhile = Some((scene.log.clone(), anew));
+    scene.start(Broker { meanwhile, fails: Some("no"), ..Broker::default() }, &["T"]).await;
     let changed = scene.change("T", TopicChange::Delete).await.expect("deleted from the routes");
     assert!(!scene.is_pending(), "the messages of the new topic would be deleted");
     assert!(changed.missing[0].reason.contains("could not be remembered"), "{changed:?}");
