@@ -61,12 +61,7 @@ async fn dead_brokers_leave_and_live_ones_stay() {
     frozen.pause().await;
     // Meanwhile followers end and return, and a replica is out of a live broker's reach.
     wire.cut();
-    // The leader stays: another one would begin every lease anew.
-    let (_, followers) = cluster.roles().await;
-    cluster.kill(followers[0]);
-    cluster.start_replica(followers[0]).await;
-    cluster.converged().await;
-    restart(&cluster, followers[1]).await;
+    followers_come_and_go(&cluster).await;
     let left = TTL + 2 * SCAN_INTERVAL + COMMIT_MAX - at.elapsed();
     shown(&servers, "frozen", &Brokers::new(), left).await;
     let lasted = at.elapsed();
@@ -82,6 +77,16 @@ async fn dead_brokers_leave_and_live_ones_stay() {
     restart(&cluster, leader).await;
     cluster.leader().await;
     steady_stays.stop().await;
+}
+
+/// One is killed and comes back, the other is stopped and comes back. The leader stays: another one
+/// would begin every lease anew.
+async fn followers_come_and_go(cluster: &Cluster) {
+    let (_, followers) = cluster.roles().await;
+    cluster.kill(followers[0]);
+    cluster.start_replica(followers[0]).await;
+    cluster.converged().await;
+    restart(cluster, followers[1]).await;
 }
 
 /// Stops a replica and starts it again.

@@ -32,9 +32,7 @@ const P99_MAX: Duration = Duration::from_millis(100);
 
 #[tokio::test]
 async fn a_thousand_unfinished_handshakes_cost_little_memory_and_no_honest_client_waits() {
-    // This process opens more connections than many systems allow at first.
-    let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
-    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).expect("up to the maximum");
+    raise_limit_on_open_files();
     let certificates = Certificates::create().await;
     let cluster = Cluster::start_alone(Settings::default().certified(&certificates)).await;
     let honest = certificates.issue("client honest").await;
@@ -83,14 +81,21 @@ async fn honest_reads(honest: &Client) -> (Duration, Duration) {
     (times[CALLS / 2], times[CALLS * 99 / 100])
 }
 
+/// This process opens more connections than many systems allow at first.
+fn raise_limit_on_open_files() {
+    let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
+    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).expect("up to the maximum");
+}
+
 /// The first message of a handshake.
 async fn client_hello(tls: &TlsClient) -> Vec<u8> {
     let (near, mut far) = duplex(64 << 10);
     let tls = tls.clone();
     let handshake = tokio::spawn(async move { tls.connect(near, "127.0.0.1:1").await.map(drop) });
-    let mut message = Vec::with_capacity(64 << 10);
-    far.read_buf(&mut message).await.expect("the client speaks first");
+    let mut message = vec![0; 64 << 10];
+    let length = far.read(&mut message).await.expect("the client speaks first");
     handshake.abort();
+    message.truncate(length);
     message
 }
 

@@ -84,7 +84,9 @@ async fn without_a_quorum_messages_are_shown_and_other_answers_say_how_to_read_a
     assert!(rest.ends_with("  hello\n"), "{shown:?}");
 
     let (leader, _) = cluster.leader().await;
-    cluster.others(leader).into_iter().for_each(|other| cluster.kill(other));
+    for other in cluster.others(leader) {
+        cluster.kill(other);
+    }
     let lonely = cluster.signpost("consume orders").await;
     assert_eq!((lonely.code, &lonely.stdout), (0, &shown.stdout), "{lonely:?}");
     assert!(lonely.stderr.contains("no quorum"), "{lonely:?}");

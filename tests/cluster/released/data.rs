@@ -21,7 +21,6 @@ use crate::support::calls::{ask, client};
 use crate::support::http;
 use crate::support::process::Process;
 
-const ARCHIVE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cluster/released/data.tar.gz");
 const ROUNDS: u64 = 2;
 /// How often each process is started and killed in a round.
 const KILLS: usize = 3;
@@ -34,8 +33,7 @@ async fn released_data_opens_whole_after_starts_that_were_killed() {
     for _ in 0..number_from("SIGNPOST_ROUNDS").unwrap_or(ROUNDS) {
         let site = Site::new().await;
         let data = site.dir.path().join("data");
-        let tar = Command::new("tar").args(["-xzf", ARCHIVE, "-C"]).arg(site.dir.path()).status();
-        assert!(tar.expect("tar starts").success());
+        unpack(site.dir.path());
         for _ in 0..KILLS {
             start_and_kill(&data, &site, &mut random).await;
         }
@@ -44,6 +42,12 @@ async fn released_data_opens_whole_after_starts_that_were_killed() {
         assert_consumer_offsets(&site).await;
         dev.stop().await;
     }
+}
+
+fn unpack(dir: &Path) {
+    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cluster/released/data.tar.gz");
+    let status = Command::new("tar").args(["-xzf", archive, "-C"]).arg(dir).status();
+    assert!(status.expect("tar starts").success());
 }
 
 /// Starts the five processes at the ports that `dev` will use, and kills each at a moment of its own.

@@ -16,7 +16,7 @@ use super::model::{Fault, Model, Place, View};
 use super::operators::{Change, Operator, Told};
 use super::plan::{self, Step};
 use super::share::{Event, Queues};
-use super::tally::{Tally, word};
+use super::tally::Tally;
 use crate::support::calls::client;
 use crate::support::cluster::{Cluster, Settings};
 
@@ -124,7 +124,8 @@ impl Run {
                 let outcome = self.send(topic, way, number).await;
                 self.excuse_by_election([&outcome]).await;
                 // One that is cut off serves what it knows; that may have been deleted since.
-                let event = self.note_send(topic, way, number, &outcome, self.is_calm);
+                let is_in_touch = self.is_calm;
+                let event = self.note_send(topic, way, number, &outcome, is_in_touch);
                 self.happened(topic, &all[broker], event.as_slice());
             }
             Step::Change { topic, by, change, turn } => {
@@ -302,7 +303,7 @@ impl Run {
         let place = place(topic, name);
         let text = format!("message {number} to queue {queue} of {name}: {outcome:?}");
         self.history[1].push((topic, text));
-        self.tally.count(format!("messages {}", word(outcome)));
+        self.tally.message(outcome);
         let is_kept = outcome.is_done() && is_in_touch;
         if !matches!(outcome, Outcome::Failed(_)) {
             self.model.share(&place).sent(number, queue, is_kept);
@@ -323,8 +324,7 @@ impl Run {
         mut sent: Option<(&str, Event)>,
     ) {
         self.history[1].push((topic, format!("{by:?}: {change:?}: {told:?}")));
-        let least = told.values().find(|outcome| !outcome.is_done()).unwrap_or(&Outcome::Done);
-        self.tally.count(format!("changes by {by:?} {}", word(least)));
+        self.tally.change(by, told);
         if by == Operator::Mqadmin {
             self.told_by_mqadmin.insert(topic);
         }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::brokers::Trouble;
 use super::clients::Outcome;
 use super::model::View;
-use super::operators::Operator;
+use super::operators::{Operator, Told};
 
 #[derive(Debug, Default)]
 pub(crate) struct Tally {
@@ -19,6 +19,15 @@ pub(crate) struct Tally {
 impl Tally {
     pub(crate) fn count(&mut self, what: String) {
         *self.counts.entry(what).or_default() += 1;
+    }
+
+    pub(crate) fn message(&mut self, outcome: &Outcome) {
+        self.count(format!("messages {}", word(outcome)));
+    }
+
+    pub(crate) fn change(&mut self, by: Operator, told: &Told) {
+        let least = told.values().find(|outcome| !outcome.is_done()).unwrap_or(&Outcome::Done);
+        self.count(format!("changes by {by:?} {}", word(least)));
     }
 
     pub(crate) fn quiet_moment(&mut self, view: &View, took: Duration) {
@@ -43,7 +52,7 @@ impl Tally {
     }
 }
 
-pub(crate) fn word(outcome: &Outcome) -> &'static str {
+fn word(outcome: &Outcome) -> &'static str {
     match outcome {
         Outcome::Done => "done",
         Outcome::Later(_) => "done later by a broker",
