@@ -82,12 +82,13 @@ pub(crate) async fn run(options: &TopicArgs, format: Format) -> Result<u8, Failu
             let other = if is_there { String::new() } else { other_topic(&client, topic).await };
             let changed = client.remove_topic(topic).await?.value;
             let index = changed.index;
+            let away =
+                "a broker that is away may still have it: delete it again when that broker is back";
             let text = match is_there {
-                true => format!("{topic} is deleted, at index {index}\n"),
-                false => format!(
-                    "there was no topic {topic}, at index {index}{other}\n\
-                         a broker that is away may still have it: delete it again when that broker is back\n"
-                ),
+                true if !changed.had_no_route => format!("{topic} is deleted, at index {index}\n"),
+                // Its last broker has just left, or this is the answer to a retry.
+                true => format!("{topic} had just left the routes, at index {index}\n{away}\n"),
+                false => format!("there was no topic {topic}, at index {index}{other}\n{away}\n"),
             };
             output::answer(format, &changed, || text + &missing(&changed))?;
         }

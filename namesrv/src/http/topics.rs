@@ -26,11 +26,13 @@ pub(super) async fn delete(mut request: CallerRequest<String>) -> HttpResult {
 }
 
 async fn change(request: CallerRequest<String>, change: TopicChange, due: Instant) -> HttpResult {
-    let TopicChanged { index, missing, .. } =
+    let is_deletion = change == TopicChange::Delete;
+    let TopicChanged { index, missing, changed } =
         request.sender.change_topic(request.path, change, due).await?;
     let missing =
         missing.into_iter().map(|it| types::MissingBroker { broker: it.broker, reason: it.reason });
-    Ok(request.api.answer(index, types::TopicChanged { index, missing_brokers: missing.collect() }))
+    let (missing_brokers, had_no_route) = (missing.collect(), is_deletion && changed == 0);
+    Ok(request.api.answer(index, types::TopicChanged { index, missing_brokers, had_no_route }))
 }
 
 /// `GET /v1/topics`: all names.

@@ -64,6 +64,7 @@ async fn topics_are_made_on_known_brokers_and_deleted_everywhere() {
     assert_eq!(api.get("/v1/topics").await.json(), entries, "all or none");
     assert_eq!(api.delete("/v1/topics/New").await.status, 200);
     assert_eq!(api.get("/v1/routes/New").await.status, 404);
+    assert_eq!(api.delete("/v1/topics/New").await.json()["hadNoRoute"], true);
 }
 
 #[tokio::test(start_paused = true)]
