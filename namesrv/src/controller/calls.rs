@@ -144,6 +144,10 @@ impl NameService {
             GroupCall::AskForMaster { id } => locked.ask_for_master(id).await?.into(),
             GroupCall::SetInSync { master, master_epoch, in_sync_epoch, members } => {
                 let mut state = locked.look().await?;
+                // After a restore the former master keeps asking until the election. That must not fill the log.
+                if state.group.is_out_of_date() {
+                    return Err(refused(&name, GroupRefusal::NotMaster));
+                }
                 // A slave may end while its master asks to add it. Each send would then wait for it in vain.
                 let added = members.iter().filter(|id| !state.group.in_sync.contains(id));
                 let mut known = added.filter(|id| state.group.members.contains_key(id));

@@ -325,6 +325,20 @@ async fn a_leader_elects_nobody_in_a_new_term_until_it_has_caught_up() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_master_that_is_not_elected_again_yet_is_refused_without_a_log_entry() {
+    let (scene, change) = (Scene::new(), GroupChange::Adopt { master_epoch: 2 });
+    scene.log.apply(RouteCommand::SetClusterVersion(ACCESS_VERSION));
+    scene.log.add_pair(&scene.service, "a", false);
+    let adopt = RouteCommand::ChangeGroup { cluster: "C".into(), name: "a".into(), change };
+    scene.log.apply(by(Identity::Operator { replica: 1 }, adopt));
+    let (caller, members) = (scene.operator(), [1].into());
+    let call = GroupCall::SetInSync { master: 1, master_epoch: 2, in_sync_epoch: 2, members };
+    let answer = caller.call_group::<GroupState>((None, "a".into()), call, scene.deadline()).await;
+    assert!(answer.unwrap_err().to_string().contains("not its master"));
+    assert_eq!(scene.log.proposed(), []);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_leader_that_skips_looks_still_acts_on_each_unexpected_heartbeat() {
     let slave = Beat { address: "a-2:10911".into(), timeout: 600 * SECOND, ..beat(2) };
     let later = Some(Progress { epoch: 7, max_offset: 0 });
