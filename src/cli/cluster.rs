@@ -80,11 +80,7 @@ pub(crate) async fn run(options: &ClusterArgs, format: Format) -> Result<u8, Fai
         ClusterAction::Status => return status(target, format).await,
         ClusterAction::Members => {
             let members = target.client()?.cluster_status().await?.value.members;
-            let mut table = Table::new(["ID", "ROLE", "PEER", "HTTP", "REMOTING", "DISK"]);
-            for Member { id, role, peer, http, remoting, disk_id } in &members {
-                table.row([id, role, peer, http, remoting, disk_id]);
-            }
-            output::answer(format, &members, || table.to_string())?;
+            output::answer(format, &members, || member_table(&members))?;
         }
         ClusterAction::Add { id, peer } => {
             let client = target.admin_client()?;
@@ -124,11 +120,13 @@ pub(crate) async fn run(options: &ClusterArgs, format: Format) -> Result<u8, Fai
         }
         ClusterAction::Alarms => {
             let alarms = target.client()?.alarms().await?.value;
-            let mut table = Table::new(["ALARM", "AGE_MS", "DETAIL"]);
-            for alarm in &alarms.alarms {
-                table.row([&alarm.kind, &cell(alarm.age_ms), &alarm.detail]);
-            }
-            output::answer(format, &alarms, || table.to_string())?;
+            output::answer(format, &alarms, || {
+                let mut table = Table::new(["ALARM", "AGE_MS", "DETAIL"]);
+                for alarm in &alarms.alarms {
+                    table.row([&alarm.kind, &cell(alarm.age_ms), &alarm.detail]);
+                }
+                table.to_string()
+            })?;
         }
         ClusterAction::Release { kind } => {
             let answer = target.admin_client()?.release_alarm(kind).await?.value;
@@ -136,9 +134,10 @@ pub(crate) async fn run(options: &ClusterArgs, format: Format) -> Result<u8, Fai
         }
         ClusterAction::FinishUpgrade => {
             let finished = target.admin_client()?.finish_upgrade().await?.value;
-            let UpgradeFinished { index, cluster_version } = finished;
-            let text = format!("the cluster's version is {cluster_version}, at index {index}\n");
-            output::answer(format, &finished, || text)?;
+            output::answer(format, &finished, || {
+                let UpgradeFinished { index, cluster_version } = finished;
+                format!("the cluster's version is {cluster_version}, at index {index}\n")
+            })?;
         }
     }
     Ok(OK)
@@ -147,4 +146,12 @@ pub(crate) async fn run(options: &ClusterArgs, format: Format) -> Result<u8, Fai
 async fn is_member(client: &Client, id: u64) -> Result<bool, Failure> {
     let members = client.cluster_status().await?.value.members;
     Ok(members.iter().any(|member| member.id == id))
+}
+
+fn member_table(members: &[Member]) -> String {
+    let mut table = Table::new(["ID", "ROLE", "PEER", "HTTP", "REMOTING", "DISK"]);
+    for Member { id, role, peer, http, remoting, disk_id } in members {
+        table.row([id, role, peer, http, remoting, disk_id]);
+    }
+    table.to_string()
 }

@@ -5,7 +5,6 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use itertools::Itertools as _;
 use signpost_local::plan::{CommandOptions, ReplicaPlan, on_any_disk, options, replica_name};
 
 use super::security::SecurityFiles;
@@ -188,7 +187,7 @@ impl Plan {
 
     /// Checks that every port is free. The error names each port that is not, and a way out.
     pub(crate) fn check_ports(&self) -> Result<(), String> {
-        let taken = self.taken_ports().join("\n");
+        let taken: Vec<String> = self.taken_ports().collect();
         if taken.is_empty() {
             return Ok(());
         }
@@ -198,7 +197,8 @@ impl Plan {
         };
         let warning = self.port_warning().map(|text| format!("\n{text}")).unwrap_or_default();
         Err(format!(
-            "these ports cannot be used:\n{taken}\nstop what listens there, or shift all ports{other}{warning}"
+            "these ports cannot be used:\n{}\nstop what listens there, or shift all ports{other}{warning}",
+            taken.join("\n")
         ))
     }
 
@@ -206,9 +206,12 @@ impl Plan {
     pub(crate) fn port_warning(&self) -> Option<String> {
         let first = first_port_handed_out();
         let is_handed_out = self.listeners().iter().any(|(_, address)| address.port() >= first);
-        is_handed_out.then_some(format!(
+        is_handed_out.then(|| {
+            format!(
                 "from {first} on, ports are also given to outgoing connections: one may be taken although \
-                 nobody listens there"))
+                 nobody listens there"
+            )
+        })
     }
 
     /// An offset with which every port is free, and stays so.
