@@ -214,7 +214,7 @@ impl Restored {
             format!("some brokers had not confirmed the last change of topic {topic:?}: check it, and repeat it if need be")
         }));
         if self.groups_without_master > 0 {
-            let advice = "broker groups are read-only until they elect a master. One that is not running with all its members needs an election by hand: see `signpost groups`";
+            let advice = "broker groups are read-only until they elect a master. Start all their members; `signpost groups` says if one needs an election by hand";
             lines.push(advice.to_owned());
         }
         if !self.locked_keys.is_empty() {

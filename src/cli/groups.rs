@@ -123,6 +123,7 @@ fn members(groups: &[GroupEntry]) -> String {
 fn role(group: &GroupEntry, member: &GroupMember) -> String {
     let role = match (group.master == Some(member.id), member.in_sync) {
         (true, _) => "master",
+        _ if group.master.is_none() => "no role yet",
         (false, true) => "slave, in sync",
         (false, false) => "slave, not in sync",
     };

@@ -43,7 +43,7 @@ pub(crate) fn explain(
         }
         // Each finding searches the history.
         if findings.len() < FINDINGS_MAX {
-            findings.extend(of_drain(tables, broker, &left));
+            findings.extend(of_drain(tables, topic, broker, &left));
             findings.extend(of_queues(tables, topic, broker, queues));
         }
     }
@@ -81,11 +81,16 @@ fn newest_first(tables: &RouteTables) -> impl Iterator<Item = &Event> {
 
 fn of_drain(
     tables: &RouteTables,
+    topic: &str,
     broker: &str,
     left: impl Fn(&Drain) -> Duration,
 ) -> Option<Finding> {
     let drain = tables.drain(broker)?;
-    let detail = format!("{broker} is drained for {} more: {}", span(left(drain)), drain.reason);
+    let mut detail =
+        format!("{broker} is drained for {} more: {}", span(left(drain)), drain.reason);
+    if tables.is_pinned_to(topic, broker, true) {
+        detail += "; producers that follow the topic's order configuration or static mapping still send to it";
+    }
     let event = tables.history().get(drain.since).map(|event| &**event);
     Some(finding("drained", Some(broker), detail, event))
 }

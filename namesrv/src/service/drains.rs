@@ -126,8 +126,8 @@ pub(crate) fn refuse_unsafe_drain(
     let is_pinned = |topic: &&Name| tables.is_pinned_to(topic, broker, with_order_conf);
     if let Some(topics) = name_some(tables.topics_of(broker).filter(is_pinned).map(AsRef::as_ref)) {
         reasons.push(format!(
-            "{broker} is in the order configuration or static mapping of {topics}: take it out \
-             first, or force the drain, and stock producers will still send to it"
+            "{broker} is in the order configuration or static mapping of {topics}, so stock \
+             producers would still send to it: take it out there first, or force the drain"
         ));
     }
     if reasons.is_empty() { Ok(()) } else { Err(Unavailable::Refused(reasons.join("; ")).into()) }

@@ -94,6 +94,7 @@ async fn queues_of_ordered_and_static_topics_are_drained_only_by_force() {
     assert_eq!(drain(&api, "broker-a", 60_000).await.status, 200);
     api.put("/v1/drains/broker-b", r#"{"forMs":60000,"reason":"disk","force":true}"#).await;
     assert_eq!(perms(&api).await, [4, 4, 6]);
+    assert!(api.get("/v1/explain/T").await.text.contains("mapping still send to it"));
 }
 
 #[tokio::test(start_paused = true)]
