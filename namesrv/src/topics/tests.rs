@@ -219,10 +219,11 @@ async fn a_deletion_that_a_stock_broker_has_made_before_it_failed_is_not_repeate
     ] {
         let scene = Scene::on_loopback(|_| ());
         let broker = Broker { fails: Some(remark), lookup_code, ..Broker::default() };
-        let (address, _) = listen("127.0.0.1:0", broker).await;
-        let register = Register { protocol, ..registered("a", 1, address, &["T"]) };
+        let (address, broker) = listen("127.0.0.1:0", broker).await;
+        let register = Register { protocol, ..registered("a", 1, address, &["T", "U"]) };
         scene.log.apply(RouteCommand::Register(register));
         scene.change("T", TopicChange::Delete).await.expect("deleted from the routes");
+        assert_eq!(asked(&broker)[0], deleted("T"));
         assert_eq!(scene.is_pending(), is_repeated, "{protocol:?}, {remark:?}, {lookup_code}");
     }
 }

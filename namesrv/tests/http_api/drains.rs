@@ -89,7 +89,7 @@ async fn queues_of_ordered_and_static_topics_are_drained_only_by_force() {
     for broker in ["broker-b", "static"] {
         let refused = drain(&api, broker, 60_000).await;
         refused.assert_refused(503, "refused");
-        assert!(refused.problem().detail.contains("or static mapping of T:"), "{refused:?}");
+        assert!(refused.problem().detail.contains("or static mapping of T,"), "{refused:?}");
     }
     assert_eq!(drain(&api, "broker-a", 60_000).await.status, 200);
     api.put("/v1/drains/broker-b", r#"{"forMs":60000,"reason":"disk","force":true}"#).await;
