@@ -13,7 +13,7 @@
 //! | [`group`], `groups` | the rules of broker groups; what an election does to routes |
 //! | `history`, `events` | the last changes, and what is said of each |
 //! | `pace`, `early` | commands with many topics are applied in steps, and readers see their result early |
-//! | `write`, `queues` | one setter for each kind of row, which keeps digest, index and changes in step |
+//! | `write` | one setter for each kind of row, which keeps digest, index and changes in step |
 //! | `removed` | what is remembered of brokers and topics that are gone |
 //! | `changes` | what has changed since the last publication |
 //! | `route` | the answer to "where is this topic?" |
@@ -37,7 +37,6 @@ mod history;
 mod kv;
 pub(crate) mod pace;
 pub(crate) mod planted;
-mod queues;
 mod register;
 mod removal;
 mod removed;
