@@ -12,7 +12,7 @@ use signpost_options::{Switch as _, count, defaults, parse_bytes, parse_duration
 use signpost_raft::machine::NodeId;
 use signpost_remoting::Network;
 
-use crate::errors::ServiceError;
+use crate::errors::{ServiceError, require};
 
 /// The default of `--election-timeout`. The program declares that option, because Raft needs it too.
 pub const DEFAULT_ELECTION_TIMEOUT: Range<Duration> =
@@ -253,12 +253,9 @@ impl NodeConfig {
     /// # Errors
     /// [`ServiceError::Invalid`] with the first setting that does not, and what was expected.
     pub fn validate(&self) -> Result<(), ServiceError> {
-        let check = |holds: bool, field: &str, expected: String| {
-            if holds { Ok(()) } else { Err(ServiceError::invalid(field, expected)) }
-        };
         let (timings, limits) = (&self.timings, &self.limits);
-        check(self.node_id > 0, "node-id", "a number of at least 1".into())?;
-        check(!self.cluster_name.is_empty(), "cluster-id", "a name".into())?;
+        require(self.node_id > 0, "node-id", "a number of at least 1")?;
+        require(!self.cluster_name.is_empty(), "cluster-id", "a name")?;
         for (field, value) in [
             ("lease-ttl", timings.lease_ttl),
             ("scan-interval", timings.scan_interval),
@@ -269,24 +266,24 @@ impl NodeConfig {
             ("remoting-write-patience", self.remoting.write_patience),
         ] {
             let expected = format!("at least 1ms, but it is {value:?}");
-            check(value >= Duration::from_millis(1), field, expected)?;
+            require(value >= Duration::from_millis(1), field, expected)?;
         }
-        check(
+        require(
             (limits.lease_ttl_min..=limits.lease_ttl_max).contains(&timings.lease_ttl),
             "lease-ttl",
             format!("between {:?} and {:?}", limits.lease_ttl_min, limits.lease_ttl_max),
         )?;
-        check(
+        require(
             limits.lease_ttl_min >= Duration::from_millis(8),
             "lease-ttl-min",
-            "at least 8ms: a read-index round begins every eighth of a ttl".into(),
+            "at least 8ms: a read-index round begins every eighth of a ttl",
         )?;
-        check(
+        require(
             timings.call_timeout <= timings.call_timeout_max,
             "call-timeout",
             format!("at most call-timeout-max ({:?})", timings.call_timeout_max),
         )?;
-        check(
+        require(
             self.brake.share > 0.0 && self.brake.share <= 1.0,
             "brake-share",
             format!("a share above 0, up to 1, but it is {}", self.brake.share),
@@ -307,7 +304,7 @@ impl NodeConfig {
             ("remoting-in-flight", self.remoting.requests_in_flight),
             ("remoting-inflated-bytes", self.remoting.inflated_bytes),
         ] {
-            check(value > 0, field, "at least 1".into())?;
+            require(value > 0, field, "at least 1")?;
         }
         Ok(())
     }

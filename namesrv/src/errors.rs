@@ -1,6 +1,8 @@
 //! Why a call was not done, or may not have been. The HTTP API and the gateway for RocketMQ's protocol share this
 //! error; [`ServiceError::wire`] says how they report it (docs/HTTP.md, "Errors").
 
+use std::fmt::Display;
+
 use serde::{Deserialize, Serialize};
 use signpost_raft::machine::{Index, NodeId};
 use signpost_remoting::namesrv::HeaderError;
@@ -162,6 +164,35 @@ impl ServiceError {
             )
         )
     }
+}
+
+/// Refuses a value that is not `right`. The texts are made only for a refusal, because a registration may hold 100,000
+/// topics.
+pub(crate) fn require(
+    right: bool,
+    field: impl Display,
+    expected: impl Display,
+) -> Result<(), ServiceError> {
+    match right {
+        true => Ok(()),
+        false => Err(ServiceError::invalid(field.to_string(), expected.to_string())),
+    }
+}
+
+/// Refuses a text that is empty, too long, or contains control characters.
+pub(crate) fn require_text(
+    field: impl Display,
+    text: &str,
+    bytes_max: usize,
+) -> Result<(), ServiceError> {
+    let right = (1..=bytes_max).contains(&text.len()) && !text.chars().any(char::is_control);
+    let expected = "bytes of UTF-8 without control characters";
+    require(right, field, format_args!("1 to {bytes_max} {expected}"))
+}
+
+/// Refuses a text that is too long.
+pub(crate) fn check_length(field: &str, text: &str, bytes_max: usize) -> Result<(), ServiceError> {
+    require(text.len() <= bytes_max, field, format_args!("at most {bytes_max} bytes"))
 }
 
 impl From<HeaderError> for ServiceError {

@@ -1,6 +1,6 @@
 //! Puts the name service of one replica together.
 
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::Arc;
 
 use signpost_raft::replica::Replica;
 use tokio::sync::{SetOnce, broadcast};
@@ -18,15 +18,13 @@ use crate::keyed_locks::KeyedLocks;
 use crate::lessor::Lessor;
 use crate::liveness::Liveness;
 use crate::log::{Log, Proposer, ReadRounds};
-use crate::machine::{PublishedTables, RouteMachine, View};
+use crate::machine::{PublishedTables, RouteMachine};
 use crate::reads::Reads;
-use crate::routes::Changes;
-use crate::service::{AccessControl, DrainClocks, NameService, PeerCallHandler, ServiceCounters};
+use crate::service::{
+    AccessControl, DrainClocks, NameService, Observer, PeerCallHandler, ServiceCounters,
+    change_sink,
+};
 use crate::topics::Topics;
-
-/// The service that is told of each publication, once there is one. The reference is weak, because the service holds
-/// the log, which holds the machine, which holds this.
-type Observer = Arc<OnceLock<Weak<NameService>>>;
 
 /// A name service that waits for its log. [`Assembly::new`] makes the machine that the log is opened with, and
 /// [`Assembly::start_on`] takes the opened log.
@@ -50,12 +48,7 @@ impl Assembly {
             ServiceError::invalid("secrets-key-file", expected)
         })?;
         let observer = Observer::default();
-        let told = Arc::clone(&observer);
-        let machine = RouteMachine::new(Box::new(move |changes: &Changes, view: &View| {
-            if let Some(service) = told.get().and_then(Weak::upgrade) {
-                service.observe(changes, view);
-            }
-        }));
+        let machine = RouteMachine::new(change_sink(Arc::clone(&observer)));
         let published = machine.published();
         Ok((Self { config, secrets_key, published, observer }, machine))
     }
@@ -120,7 +113,7 @@ impl Assembly {
             config,
         });
         observer.set(Arc::downgrade(&service)).expect("an assembly is started once");
-        // The tables may have changed since they were looked at, and nobody was told.
+        // The service was not told of tables that were published before the line above.
         service.access.refresh();
         service.spawn_tasks();
         service

@@ -15,9 +15,8 @@ use crate::answers::Written;
 use crate::errors::{ServiceError, Unavailable};
 use crate::routes::command::{BrokerName, ClusterName, RouteCommand};
 use crate::routes::group::{ElectionCause, Group, GroupChange, GroupRefusal};
-use crate::service::caller::AdmittedCaller;
 use crate::service::request::{Answer, Request};
-use crate::service::{NameService, explain_old_leader};
+use crate::service::{AdmittedCaller, NameService, explain_old_leader};
 
 /// How many changes follow from one look at a group, at most. The next look makes the others.
 const CHANGES_AT_ONCE: usize = 8;

@@ -97,7 +97,7 @@ impl NameService {
             let (min_index, deadline) = (Some(applied + 1), Instant::now() + LOOK_AT_LEAST_EVERY);
             let next = ReadOptions { consistency: Consistency::Local, min_index, deadline };
             // After an error the next look comes after the pause.
-            let _ = self.reads.read(&next).await;
+            let _ = self.reads.view(None, &next).await;
         }
     }
 }

@@ -12,8 +12,7 @@ use crate::config::NodeConfig;
 use crate::errors::ServiceError;
 use crate::routes::RouteTables;
 use crate::routes::command::Register;
-use crate::service::NameService;
-use crate::service::caller::AdmittedCaller;
+use crate::service::{AdmittedCaller, NameService};
 
 /// Replica 1, which leads, and its log. Calls are made by its operator, and their futures can be spawned.
 pub(crate) struct Scene {

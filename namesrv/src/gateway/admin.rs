@@ -18,8 +18,8 @@ use tokio::time::{Instant, sleep};
 
 use super::handlers::Admitted;
 use super::writing::{RETRY_INTERVAL, until_led};
-use super::{Handled, Shared, check_length, done};
-use crate::errors::{Missing, ServiceError};
+use super::{Handled, Shared, done};
+use crate::errors::{Missing, ServiceError, check_length};
 use crate::reads::{Consistency, ReadOptions};
 use crate::routes::command::QueueConfig;
 use crate::topics::routed_brokers;
@@ -45,8 +45,8 @@ pub(super) fn set_write_permission(
             let written = until_led(deadline, set).await?;
             let (consistency, min_index) = (Consistency::Local, Some(written.index));
             let read = ReadOptions { consistency, min_index, deadline };
-            topics = match shared.service.reads().read(&read).await {
-                Ok(reading) => reading.view.tables.topics_of(&broker_name).count(),
+            topics = match shared.service.reads().view(None, &read).await {
+                Ok(view) => view.tables.topics_of(&broker_name).count(),
                 // The permission is set, and only the count is not exact.
                 Err(_) => written.changed as usize,
             };
@@ -72,7 +72,7 @@ pub(super) fn delete_topic(Admitted { shared, caller, request, .. }: Admitted<'_
         let patience = deadline.min(Instant::now() + REPORTED_WITHIN);
         let delete = || async {
             loop {
-                let tables = &shared.service.reads().latest(deadline).await?.view.tables;
+                let tables = &shared.service.reads().latest(deadline).await?.tables;
                 let (keeping, others) = routed_brokers(tables, &topic, cluster.as_deref());
                 match keeping.first() {
                     Some(_) if Instant::now() + RETRY_INTERVAL < patience => {}

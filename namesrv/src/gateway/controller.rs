@@ -30,7 +30,7 @@ use crate::controller::{
 use crate::errors::ServiceError;
 use crate::routes::command::{BrokerKey, BrokerName, ClusterName};
 use crate::routes::group::{Group, GroupRefusal, MEMBER_ID_MAX};
-use crate::service::caller::AdmittedCaller;
+use crate::service::AdmittedCaller;
 use crate::service::request::Answer;
 
 /// Handles CONTROLLER_ALTER_SYNC_STATE_SET (1001).
@@ -253,7 +253,7 @@ fn read_group(
     let deadline = tokio::time::Instant::now() + shared.config.write_patience / 2;
     Ok(Reply::later(async move {
         match service.reads().latest(deadline).await {
-            Ok(reading) => answer(reading.view.tables.group(&name).map(|group| &**group)),
+            Ok(view) => answer(view.tables.group(&name).map(|group| &**group)),
             Err(error) => unanswered(&error),
         }
     }))

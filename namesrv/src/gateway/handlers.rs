@@ -16,7 +16,7 @@ use crate::access::Need;
 use crate::errors::ServiceError;
 use crate::routes::RouteTables;
 use crate::routes::command::BrokerKey;
-use crate::service::caller::AdmittedCaller;
+use crate::service::AdmittedCaller;
 
 /// A request whose sender may make it.
 pub(super) struct Admitted<'r> {

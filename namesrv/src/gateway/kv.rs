@@ -10,10 +10,9 @@ use signpost_remoting::{RemotingCommand, response};
 
 use super::handlers::Admitted;
 use super::writing::until_led;
-use super::{Handled, check_length, done, failed};
-use crate::errors::{Missing, ServiceError};
-use crate::routes::RouteTables;
-use crate::routes::{KV_NAME_BYTES_MAX, KV_VALUE_BYTES_MAX};
+use super::{Handled, done, failed};
+use crate::errors::{Missing, ServiceError, check_length};
+use crate::routes::{KV_NAME_BYTES_MAX, KV_VALUE_BYTES_MAX, RouteTables};
 
 /// Handles PUT_KV_CONFIG (100).
 pub(super) fn put(Admitted { shared, caller, request, .. }: Admitted<'_>) -> Handled {

@@ -205,11 +205,3 @@ fn done() -> RemotingCommand {
 fn is_true(ext: &ExtFields, field: &str) -> bool {
     ext.get(field).is_some_and(|value| value.eq_ignore_ascii_case("true"))
 }
-
-/// Refuses a text that is too long.
-fn check_length(field: &str, text: &str, bytes_max: usize) -> Result<(), ServiceError> {
-    if text.len() > bytes_max {
-        return Err(ServiceError::invalid(field, format!("at most {bytes_max} bytes")));
-    }
-    Ok(())
-}

@@ -43,7 +43,7 @@ impl Shared {
             let view = match &needed {
                 Needed::NoTopic => reads.view(Some(&[]), &read).await,
                 Needed::Topic(topic) => reads.view(Some(std::slice::from_ref(topic)), &read).await,
-                Needed::AllTopics => reads.read(&read).await.map(|reading| reading.view),
+                Needed::AllTopics => reads.view(None, &read).await,
             };
             match view {
                 Ok(view) => look(&shared, &view),
@@ -58,9 +58,7 @@ impl Shared {
         match self.config.reads {
             RemotingReads::Linearizable => false,
             RemotingReads::Local => true,
-            RemotingReads::Fallback => {
-                matches!(self.service.reads().rounds().leader(), Ok(None))
-            }
+            RemotingReads::Fallback => matches!(self.service.rounds.leader(), Ok(None)),
         }
     }
 

@@ -60,7 +60,7 @@ fn found(shared: &Shared, request: &RemotingCommand, view: &View) -> Option<Byte
         let form = RouteForm { legacy: !reads_standard_json(request), acting_master };
         return shared.service.reads().route_in(view, topic, form);
     };
-    let mut route = view.tables.route(topic, shared.service.reads().with_order_conf())?;
+    let mut route = view.tables.route(topic, shared.service.config.order_message_enable)?;
     if acting_master {
         show_acting_masters(topic, &mut route);
     }

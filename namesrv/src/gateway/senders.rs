@@ -14,7 +14,7 @@ use signpost_remoting::{Connection, RemotingCommand, request as code};
 use super::Shared;
 use crate::access::{AccessMode, AccessTable, Identity, Need};
 use crate::errors::ServiceError;
-use crate::service::caller::AdmittedCaller;
+use crate::service::AdmittedCaller;
 
 /// Whoever has sent a request.
 struct Sender {

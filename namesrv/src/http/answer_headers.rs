@@ -16,7 +16,8 @@ use signpost_raft::machine::Index;
 use uuid::Uuid;
 
 use crate::answers::milliseconds;
-use crate::reads::{Consistency, Freshness};
+use crate::log::Freshness;
+use crate::reads::Consistency;
 
 const NUMBERS_COUNT: usize = 7;
 /// Those whose values are numbers.

@@ -51,8 +51,8 @@ impl BudgetShare {
         self.0.is_some()
     }
 
-    /// Takes enough for a body of which so many bytes have arrived. Bytes that were only announced take nothing from
-    /// other bodies.
+    /// Grows the share to cover the `bytes` that have arrived. `Content-Length` does not count, so a body that never
+    /// arrives takes no memory from other bodies.
     fn grow(&mut self, budget: &ConcurrencyLimit, bytes: usize) -> HttpResult<()> {
         let held = self.0.as_ref().map_or(0, OwnedSemaphorePermit::num_permits);
         let missing = bytes.div_ceil(UNIT_BYTES).saturating_sub(held);
@@ -131,7 +131,7 @@ pub(super) async fn ignore(headers: &HeaderMap, mut body: Body, deadline: Instan
         return;
     }
     let reading = async { while let Some(Ok(_)) = body.frame().await {} };
-    // Whoever takes longer may miss the answer.
+    // A client that still sends at the deadline may miss the answer.
     let _ = tokio::time::timeout_at(deadline, reading).await;
 }
 

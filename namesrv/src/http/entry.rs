@@ -109,7 +109,7 @@ pub(super) async fn middleware(
     check_and_answer(&api, route, &connection, request, handle).await
 }
 
-/// Answers a request by `handle`, unless its head is refused, and completes the answer.
+/// Checks a request's head and calls `handle`. Then adds the `Signpost-*` headers, and counts and logs the request.
 pub(super) async fn check_and_answer<B, F: Future<Output: IntoResponse>>(
     api: &ApiState,
     route: Option<&str>,

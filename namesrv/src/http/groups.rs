@@ -96,7 +96,7 @@ pub(super) async fn join(mut request: MemberRequest) -> HttpResult {
     names::broker_or_cluster("store", &store)?;
     let (service, caller) = (&request.api.service, &request.sender);
     let named = (Some(key.cluster.clone()), key.name.clone());
-    let group = service.reads().latest(due).await?.view.tables.group(&key.name).cloned();
+    let group = service.reads().latest(due).await?.tables.group(&key.name).cloned();
     if key.id == 0 {
         // The answer to an earlier claim may have been lost.
         let check_code = format!("{};{store}", log.address);

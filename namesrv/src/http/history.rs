@@ -6,7 +6,6 @@ use signpost_api::EVENT_KINDS;
 use signpost_raft::blocking::run_blocking;
 use tokio::time::{Instant, sleep};
 
-use super::answer_headers::AnswerHeaders;
 use super::names::{self, Checked, Query, require};
 use super::problem::HttpResult;
 use super::request::{ApiRequest, read_options};
@@ -33,22 +32,21 @@ pub(super) async fn events(request: ApiRequest) -> HttpResult {
     let wait = api.wait_until(wait, &deadline)?;
 
     let reads = api.service.reads();
-    let mut reading = reads.read(&read).await?;
-    let mut found = history::events(&reading.view, filter, after, limit as usize);
+    let mut view = reads.view(None, &read).await?;
+    let mut found = history::events(&view, filter, after, limit as usize);
     // A caller who has missed changes is told so at once.
     while found.events.is_empty() && after >= Some(found.floor) && Instant::now() < wait {
         sleep(LOOK_INTERVAL).await;
         let min_index = Some(found.next + 1);
         let next = ReadOptions { consistency: Consistency::Local, min_index, deadline: wait };
-        match reads.read(&next).await {
-            Ok(newer) => reading = newer,
+        match reads.view(None, &next).await {
+            Ok(newer) => view = newer,
             Err(ServiceError::Unavailable(Unavailable::Behind { .. })) => break,
             Err(error) => return Err(error.into()),
         }
-        found = history::events(&reading.view, filter, Some(found.next), limit as usize);
+        found = history::events(&view, filter, Some(found.next), limit as usize);
     }
-    let (freshness, consistency) = (reading.freshness, read.consistency);
-    Ok(AnswerHeaders { freshness, consistency, modified: None }.json(found))
+    Ok(api.headers(view.applied, read.consistency).json(found))
 }
 
 fn filter_of<'q>(query: &'q Query<'_>) -> Checked<Filter<'q>> {

@@ -243,7 +243,7 @@ impl ApiState {
     }
 
     fn headers(&self, index: Index, consistency: Consistency) -> AnswerHeaders {
-        let freshness = self.service.reads().freshness(index);
+        let freshness = self.service.rounds.freshness(index);
         AnswerHeaders { freshness, consistency, modified: None }
     }
 }

@@ -9,7 +9,8 @@ use std::fmt::Display;
 use percent_encoding::percent_decode_str;
 
 use super::problem::Excerpt;
-use crate::errors::ServiceError;
+pub(super) use crate::errors::require;
+use crate::errors::{ServiceError, require_text};
 
 /// Longest topic, broker, cluster, namespace and key, in bytes.
 const NAME_BYTES_MAX: usize = 255;
@@ -32,24 +33,9 @@ const QUEUE_FIELDS: [(&str, u32); 4] = [
 /// What was read from a request, or why the request is refused.
 pub(super) type Checked<T = ()> = Result<T, ServiceError>;
 
-/// Refuses a value that is not `right`. The texts are made only for a refusal, because a registration may hold 100,000
-/// topics.
-pub(super) fn require(right: bool, field: impl Display, expected: impl Display) -> Checked {
-    match right {
-        true => Ok(()),
-        false => Err(ServiceError::invalid(field.to_string(), expected.to_string())),
-    }
-}
-
 fn consists_of(name: &str, others: &[u8]) -> bool {
     (1..=NAME_BYTES_MAX).contains(&name.len())
         && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || others.contains(&byte))
-}
-
-fn require_text(field: impl Display, name: &str, bytes_max: usize) -> Checked {
-    let right = (1..=bytes_max).contains(&name.len()) && !name.chars().any(char::is_control);
-    let expected = "bytes of UTF-8 without control characters";
-    require(right, field, format_args!("1 to {bytes_max} {expected}"))
 }
 
 /// A topic's name.

@@ -88,7 +88,7 @@ impl ReplicaMetrics {
     /// The tables, and what keeps them.
     fn tables(&self, out: &mut MetricsWriter<'_>) -> fmt::Result {
         let view = self.service.reads().view_unchecked();
-        let freshness = self.service.reads().freshness(view.applied);
+        let freshness = self.service.rounds.freshness(view.applied);
         let quorum_age = freshness.quorum_age.map_or(-1.0, |age| age.as_secs_f64());
         let help = "Age of the latest round applied here; -1: none yet";
         out.one("quorum_age_seconds", help, ConstGauge::new(quorum_age))?;

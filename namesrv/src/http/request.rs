@@ -24,7 +24,7 @@ use crate::errors::ServiceError;
 use crate::machine::View;
 use crate::reads::{Consistency, ReadOptions};
 use crate::routes::command::{BrokerKey, Topic};
-use crate::service::caller::AdmittedCaller;
+use crate::service::AdmittedCaller;
 
 /// An admitted request. `P` holds the decoded variables of its path. `S` is the admitted caller, or `()` for a call that
 /// this replica answers itself.
@@ -193,7 +193,7 @@ pub(super) fn read_options(query: &Query<'_>, deadline: &Deadline) -> Checked<Re
     Ok(ReadOptions { consistency, min_index: query.number("min_index")?, deadline: deadline.at })
 }
 
-/// What a call needs its caller to be.
+/// The role that a call requires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CallRole {
     /// Anyone may call, in every mode. Such calls are served in plain text even on a port that otherwise requires TLS.

@@ -209,7 +209,7 @@ pub(super) struct ClientConnection {
     pub(super) peer: Option<SocketAddr>,
     /// This is known once a request has arrived.
     pub(super) tls: TlsPeer,
-    /// Its port serves next to nothing in plain text.
+    /// Whether its port refuses plain text, except for the paths that anyone may call.
     port_needs_tls: bool,
     /// Its number at the controller, if a member of a broker group has sent a heartbeat on it.
     heartbeat_id: OnceLock<u64>,
@@ -219,7 +219,7 @@ pub(super) struct ClientConnection {
 static NEXT_HEARTBEAT_ID: AtomicU64 = AtomicU64::new(1 << 63);
 
 impl ClientConnection {
-    /// Notes that the controller must learn of its end, and returns its number there.
+    /// Returns this connection's number at the controller. The controller will be told when the connection ends.
     pub(super) fn brings_heartbeats(&self) -> u64 {
         *self.heartbeat_id.get_or_init(|| NEXT_HEARTBEAT_ID.fetch_add(1, Ordering::Relaxed))
     }

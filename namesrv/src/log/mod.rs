@@ -3,9 +3,6 @@
 //! [`Log`] is the interface to [`signpost_raft`]. Tests replace it by a log that delays, refuses and forgets
 //! (`fake_log`). [`ReadRounds`] confirms read-index rounds, and [`Proposer`] proposes commands. Both limit the number
 //! of calls in progress, and turn the log's errors into [`ServiceError`]s.
-//!
-//! [`Log::read_index`] goes through `planted.rs`, which holds planted bugs for tests. In a release build it only passes
-//! the call on.
 
 mod planted;
 mod rounds;
@@ -128,7 +125,8 @@ impl Log for Replica<RouteMachine> {
         deadline: Instant,
         early: Option<&'a watch::Sender<Index>>,
     ) -> RoundFuture<'a> {
-        planted::read_index(self, deadline, early)
+        planted::round_with_bug(self, deadline)
+            .unwrap_or_else(|| self.read_index_early(deadline, early))
     }
 
     fn status(&self) -> Status {
@@ -193,9 +191,9 @@ impl From<MemberError> for ServiceError {
     }
 }
 
-/// Proposes commands, and limits how many are in flight. A change of a broker group that names no term skips this limit,
-/// and waits until the log has room. So do expiries, which the lessor proposes directly.
-/// So no flood of writes keeps a dead broker in the routes or a group without a master.
+/// Proposes commands, and limits how many are in flight. Two kinds of command skip this limit, and wait until the log
+/// has room: expiries (the lessor proposes them directly), and changes of broker groups that are proposed without a term.
+/// So a flood of writes cannot keep a dead broker in the routes, or leave a group without a master.
 ///
 /// From cluster version [`ACCESS_VERSION`] on, each log entry names its caller. Earlier releases cannot read such
 /// entries.

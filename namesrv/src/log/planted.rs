@@ -1,5 +1,4 @@
-//! A wrapper around read-index rounds, which holds two [planted bugs](signpost_raft::planted). Without a bug it passes
-//! each call on.
+//! Two [planted bugs](signpost_raft::planted) of read-index rounds.
 
 use std::sync::LazyLock;
 
@@ -15,21 +14,19 @@ use super::{Role, Round, RoundFuture};
 static EVERY_INDEX: LazyLock<watch::Sender<Index>> =
     LazyLock::new(|| watch::Sender::new(Index::MAX));
 
-/// See [`Log::read_index`](super::Log::read_index).
-pub(super) fn read_index<'a>(
-    replica: &'a RunningReplica,
+/// Returns a faulty round, or `None` if no bug applies.
+pub(super) fn round_with_bug(
+    replica: &RunningReplica,
     deadline: Instant,
-    early: Option<&'a watch::Sender<Index>>,
-) -> RoundFuture<'a> {
+) -> Option<RoundFuture<'_>> {
     if planted(Bug::ReadIndexWithoutQuorum) {
         let (status, now) = (replica.status(), Instant::now());
         if status.role == Role::Leader && status.caught_up {
             let (term, leader) = (status.term, status.node_id);
-            return Box::pin(async move {
-                Ok(Round { index: 0, term, leader, started: now, ended: now })
-            });
+            let round = Round { index: 0, term, leader, started: now, ended: now };
+            return Some(Box::pin(async move { Ok(round) }));
         }
     }
-    let early = if planted(Bug::ReadWithoutWaiting) { Some(&*EVERY_INDEX) } else { early };
-    replica.read_index_early(deadline, early)
+    planted(Bug::ReadWithoutWaiting)
+        .then(|| replica.read_index_early(deadline, Some(&*EVERY_INDEX)))
 }

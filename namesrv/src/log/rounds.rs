@@ -160,8 +160,8 @@ impl ReadRounds {
         }
     }
 
-    /// Refuses if this replica must not answer from its tables at all: it was removed from the cluster, or it has
-    /// no data yet and would say that everything is missing.
+    /// Fails if this replica was removed from the cluster or has no data yet. Its tables are then outdated or empty, so
+    /// it must not answer from them.
     pub(crate) fn may_answer(&self) -> Result<(), ServiceError> {
         let status = self.status.borrow();
         if status.removed {

@@ -34,8 +34,7 @@ use self::waiters::Waiters;
 use crate::concurrency_limit::ConcurrencyLimit;
 use crate::config::NodeConfig;
 use crate::errors::{ServiceError, Unavailable};
-pub(crate) use crate::log::Freshness;
-use crate::log::ReadRounds;
+use crate::log::{Freshness, ReadRounds};
 use crate::machine::{PublishedTables, View};
 use crate::routes::Changes;
 use crate::routes::command::Topic;
@@ -66,13 +65,6 @@ pub(crate) struct WaitForChange {
     pub(crate) index: Index,
     /// At this time the wait ends even if nothing has changed.
     pub(crate) until: Instant,
-}
-
-/// The tables at one index, and how fresh they are.
-#[derive(Debug, Clone)]
-pub(crate) struct ViewWithFreshness {
-    pub(crate) view: Arc<View>,
-    pub(crate) freshness: Freshness,
 }
 
 /// One topic's part of an answer.
@@ -129,30 +121,16 @@ impl Reads {
         }
     }
 
-    /// The tables, as fresh as asked for.
-    ///
-    /// # Errors
-    /// This replica was removed or has no data yet, it has found no leader or quorum in time, or it has not reached
-    /// `min_index` in time.
-    pub(crate) async fn read(&self, read: &ReadOptions) -> Result<ViewWithFreshness, ServiceError> {
-        let view = self.view(None, read).await?;
-        let freshness = self.rounds.freshness(view.applied);
-        Ok(ViewWithFreshness { view, freshness })
-    }
-
     /// Reads tables that have every write which was acknowledged before this call.
-    pub(crate) async fn latest(
-        &self,
-        deadline: Instant,
-    ) -> Result<ViewWithFreshness, ServiceError> {
+    pub(crate) async fn latest(&self, deadline: Instant) -> Result<Arc<View>, ServiceError> {
         let consistency = Consistency::Linearizable;
-        self.read(&ReadOptions { consistency, min_index: None, deadline }).await
+        self.view(None, &ReadOptions { consistency, min_index: None, deadline }).await
     }
 
     /// The routes of these topics, all at one index. With a `wait`, it returns when one of them has changed.
     ///
     /// # Errors
-    /// As [`Reads::read`]. Also: too many waiting reads.
+    /// As [`Reads::view`]. Also: too many waiting reads.
     pub(crate) async fn routes(
         &self,
         topics: &[Topic],
@@ -193,17 +171,12 @@ impl Reads {
         Ok(self.answer(topics, &view))
     }
 
-    /// The freshness of the answer to a read or a write at `index`.
-    pub(crate) fn freshness(&self, index: Index) -> Freshness {
-        self.rounds.freshness(index)
-    }
-
     /// The index that this replica has published.
     pub(crate) fn applied(&self) -> Index {
         self.published.applied()
     }
 
-    /// The published tables as they are, for questions about this replica itself. Unlike [`Reads::read`], this also
+    /// The published tables as they are, for questions about this replica itself. Unlike [`Reads::view`], this also
     /// works on a replica that was removed or has no data yet.
     pub fn view_unchecked(&self) -> Arc<View> {
         self.published.load()
@@ -224,15 +197,6 @@ impl Reads {
     /// A topic's route in this form, from the tables of a read. `None` means that the topic does not exist.
     pub(crate) fn route_in(&self, view: &View, topic: &str, form: RouteForm) -> Option<Bytes> {
         self.cache.route(topic, form, view).0
-    }
-
-    /// Whether routes contain the order configuration of their topic.
-    pub(crate) fn with_order_conf(&self) -> bool {
-        self.with_order_conf
-    }
-
-    pub(crate) fn rounds(&self) -> &ReadRounds {
-        &self.rounds
     }
 
     pub(crate) fn waiters(&self) -> usize {
@@ -272,6 +236,10 @@ impl Reads {
 
     /// Tables as fresh as the read asks for. With `topics`, they may be early tables. Then other topics, and the content
     /// of the registration that is being applied, may be out of date.
+    ///
+    /// # Errors
+    /// This replica was removed or has no data yet, it has found no leader or quorum in time, or it has not reached
+    /// `min_index` in time.
     pub(crate) async fn view(
         &self,
         topics: Option<&[Topic]>,

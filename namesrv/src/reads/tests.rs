@@ -45,8 +45,8 @@ async fn a_linearizable_read_sees_what_was_written_before_its_round_ended() {
     let reading = tokio::spawn(async move { service.reads().latest(service.deadline()).await });
     pause().await;
     let index = scene.put("a", 1, &["T"]);
-    let reading = reading.await.expect("no panic").expect("confirmed");
-    assert_eq!(reading.view.applied, index);
+    let view = reading.await.expect("no panic").expect("confirmed");
+    assert_eq!(view.applied, index);
 }
 
 #[tokio::test(start_paused = true)]
@@ -54,12 +54,12 @@ async fn a_background_round_keeps_the_age_honest_on_any_replica() {
     let scene = Scene::new();
     scene.log.begin_term(2, 2);
     sleep(Duration::from_secs(30)).await;
-    let freshness = scene.service.reads().freshness(0);
+    let freshness = scene.service.rounds.freshness(0);
     assert!(freshness.quorum_age.expect("in the background") <= Duration::from_secs(1));
     assert_eq!((freshness.leader, freshness.term, freshness.node), (Some(2), 2, 1));
     scene.log.set_rounds(Rounds::Hold);
     sleep(Duration::from_secs(30)).await;
-    let aged = scene.service.reads().freshness(0).quorum_age.expect("still known");
+    let aged = scene.service.rounds.freshness(0).quorum_age.expect("still known");
     assert!(aged >= Duration::from_secs(30));
 }
 

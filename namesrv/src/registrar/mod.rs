@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use crate::access::Caller;
 use crate::alarms::NAME_IN_TWO_CLUSTERS;
 use crate::answers::{Compared, Heartbeat, Patched, Registered, Renewed};
-use crate::errors::{ServiceError, Unavailable};
+use crate::errors::{ServiceError, Unavailable, require};
 use crate::log::{Applied, Round, unexpected};
 use crate::routes::admission::Admission;
 use crate::routes::command::{
@@ -166,18 +166,12 @@ impl NameService {
         let limits = &self.config.limits;
         let ttl = Duration::from_millis(register.lease_ttl_ms);
         let (min, max) = (limits.lease_ttl_min, limits.lease_ttl_max);
-        if !(min..=max).contains(&ttl) {
-            let expected = format!("between {} and {} ms", min.as_millis(), max.as_millis());
-            return Err(ServiceError::invalid("leaseTtlMs", expected));
-        }
-        if register.topics.len() > limits.topics_per_registration {
-            let expected = format!("at most {} topics", limits.topics_per_registration);
-            return Err(ServiceError::invalid("topics", expected));
-        }
-        if register.base.is_some() {
-            return Err(ServiceError::invalid("base", "no value: only the leader sets it"));
-        }
-        Ok(())
+        let fits = (min..=max).contains(&ttl);
+        let (min, max) = (min.as_millis(), max.as_millis());
+        require(fits, "leaseTtlMs", format_args!("between {min} and {max} ms"))?;
+        let max = limits.topics_per_registration;
+        require(register.topics.len() <= max, "topics", format_args!("at most {max} topics"))?;
+        require(register.base.is_none(), "base", "no value: only the leader sets it")
     }
 
     fn refuse_registration(&self, key: &BrokerKey, refusal: Refusal) -> ServiceError {

@@ -1,6 +1,7 @@
 //! Endpoints find out here who a caller is, and whether it may make a call. Each replica decides that by its own tables,
 //! and remembers what it has refused.
 
+use std::borrow::Cow;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -9,6 +10,7 @@ use signpost_remoting::SigningKey;
 use tokio::time::Instant;
 
 use super::signing_secrets::SigningSecrets;
+use super::{AdmittedCaller, NameService};
 use crate::access::{
     AccessMode, AccessRole, Caller, Denial, Identity, Need, RefusedCalls, SecretsKey, token_hash,
 };
@@ -37,6 +39,38 @@ pub(crate) struct AccessControl {
 pub(crate) struct Signer {
     pub(crate) identity: Identity,
     pub(crate) key: Arc<SigningKey>,
+}
+
+impl NameService {
+    /// Admits a caller, after checking in this replica's tables that it has the rights in `need`. `address` is the
+    /// caller's host. `call` is for logs and refusals, for example `PUT /v1/topics/{topic}` or `REGISTER_BROKER`.
+    ///
+    /// Reads that this replica answers itself need no admitted caller: for them there is
+    /// [`AccessControl::check`].
+    ///
+    /// # Errors
+    /// The caller may not make this call, and the rules are enforced.
+    pub(crate) fn admit(
+        self: &Arc<Self>,
+        identity: Identity,
+        need: &Need<'_>,
+        address: Option<IpAddr>,
+        call: impl Into<Cow<'static, str>>,
+    ) -> Result<AdmittedCaller, ServiceError> {
+        let call = call.into();
+        self.access.check(&identity, need, address, &call)?;
+        let role = self.access.role_of(&identity);
+        let caller = Arc::new(Caller { identity, role, address, call });
+        Ok(AdmittedCaller { service: Arc::clone(self), caller })
+    }
+
+    /// The operator of this replica, for tests.
+    #[cfg(test)]
+    pub(crate) fn by_operator(self: &Arc<Self>) -> AdmittedCaller {
+        let identity = Identity::Operator { replica: self.config.node_id };
+        self.admit(identity, &Need::AdminAlways, None, "test")
+            .expect("an operator may do everything")
+    }
 }
 
 impl AccessControl {
@@ -101,7 +135,7 @@ impl AccessControl {
                 if is_enforced { "was refused" } else { "would be refused, if this were enforced" };
             tracing::info!(address, why = denial.explain(identity, call), "a call {verdict}");
         }
-        // What is refused in every mode is no reason against enforcing the rules.
+        // This list shows which calls would fail once the rules are enforced. `AdminAlways` is enforced already.
         if *need != Need::AdminAlways {
             let key = (identity.clone(), address, call.to_owned());
             let mut refused = lock(&self.refused);
@@ -110,7 +144,7 @@ impl AccessControl {
         if is_enforced { Err(refusal(identity, need, call, &denial)) } else { Ok(()) }
     }
 
-    /// Decides as the leader whether a caller of any replica may make a call. That replica has noted it.
+    /// Checks a call again on the leader. It records no refusal, because the replica that took the call does that.
     ///
     /// # Errors
     /// It may not, and the rules are enforced.

@@ -5,7 +5,7 @@ use signpost_api::{NewProof, ProofAdded, SigningKey};
 use signpost_remoting::Network;
 use tokio::time::Instant;
 
-use super::caller::AdmittedCaller;
+use super::AdmittedCaller;
 use crate::access::{AccessChange, AccessRole, BrokerPattern, BrokersKey, Need, Proof};
 use crate::answers::{AccessRefusals, Written};
 use crate::errors::ServiceError;

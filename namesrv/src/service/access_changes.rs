@@ -11,7 +11,7 @@ use super::forwarding::answer_in;
 use super::request::Request;
 use crate::access::{AccessChange, AccessMode, AccessRole, BrokersKey, Caller, Proof, merge};
 use crate::answers::{AccessRefusals, ModeChange, ReplicaAccess, Written};
-use crate::errors::{ServiceError, Unavailable};
+use crate::errors::{ServiceError, Unavailable, require, require_text};
 use crate::routes::command::RouteCommand;
 
 /// How long a member has to say what it has refused.
@@ -82,14 +82,14 @@ impl NameService {
         let view = self.published.load();
         let table = view.tables.access();
         let check_key = |credential: &str, access_key: &str, sealed| {
-            check_name("accessKey", access_key)?;
+            require_text("accessKey", access_key, NAME_BYTES_MAX)?;
             let secret = self.access.secrets.decrypt_new(credential, access_key, sealed)?;
             require(!secret.expose().is_empty(), "secretKey", "at least one character")?;
             Ok::<_, ServiceError>(secret)
         };
         match change {
             AccessChange::PutCredential { name, role, brokers } => {
-                check_name("name", name)?;
+                require_text("name", name, NAME_BYTES_MAX)?;
                 require(*role != AccessRole::Anonymous, "role", "reader, broker or admin")?;
                 let expected = "patterns such as DefaultCluster/* for the role broker, and none for other roles";
                 require(brokers.is_empty() != (*role == AccessRole::Broker), "brokers", expected)?;
@@ -107,7 +107,9 @@ impl NameService {
                         let expected = "another one: RocketMQ is shipped with this, so that everybody knows it";
                         require(secret.expose() != SHIPPED_SECRET, "secretKey", expected)
                     }
-                    Proof::Certificate { name } => check_name("certificate", name),
+                    Proof::Certificate { name } => {
+                        require_text("certificate", name, NAME_BYTES_MAX)
+                    }
                     Proof::Token { .. } | Proof::Network { .. } => Ok(()),
                 }
             }
@@ -160,15 +162,6 @@ fn reasons_against(members: &AccessRefusals) -> Vec<String> {
     reasons
 }
 
-fn check_name(field: &str, name: &str) -> Result<(), ServiceError> {
-    let is_valid = (1..=NAME_BYTES_MAX).contains(&name.len()) && !name.contains(char::is_control);
-    require(is_valid, field, &format!("1 to {NAME_BYTES_MAX} bytes without control characters"))
-}
-
 fn check_number(field: &str, number: usize, max: usize) -> Result<(), ServiceError> {
-    require(number <= max, field, &format!("at most {max}"))
-}
-
-fn require(is_valid: bool, field: &str, expected: &str) -> Result<(), ServiceError> {
-    if is_valid { Ok(()) } else { Err(ServiceError::invalid(field, expected)) }
+    require(number <= max, field, format_args!("at most {max}"))
 }

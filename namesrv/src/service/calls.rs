@@ -7,15 +7,14 @@ use std::sync::Arc;
 use signpost_raft::machine::{Index, NodeId};
 use tokio::time::Instant;
 
-use super::caller::AdmittedCaller;
-use super::forwarding::{Reply, explain_old_leader};
+use super::forwarding::{Reply, explain_old_leader, mismatch};
 use super::request::{Answer, RenewalWithIdentity, Request};
 use super::upgrade::SUPPORTED_VERSION;
 use super::{NameService, planted};
-use crate::access::{AccessChange, AccessMode, AccessRole, Caller, Identity, Need};
+use crate::access::{ACCESS_VERSION, AccessChange, AccessMode, AccessRole, Caller, Identity, Need};
 use crate::alarms::MASS_EXPIRY;
 use crate::answers::{
-    Compared, Heartbeat, ModeChange, Patched, Registered, Renewed, StockRenewal,
+    Alarm, Compared, Heartbeat, ModeChange, Patched, Registered, Renewed, StockRenewal,
     StockRenewalAnswer, UpgradeFinished, Written,
 };
 use crate::errors::{Missing, ServiceError, Unavailable};
@@ -24,6 +23,14 @@ use crate::routes::command::{
     Unregister,
 };
 use crate::topics::pending::PENDING_TOPICS;
+
+/// A caller that was admitted for one call, by [`NameService::admit`]. It has a method for each kind of request.
+/// Clones are cheap.
+#[derive(Clone)]
+pub(crate) struct AdmittedCaller {
+    pub(super) service: Arc<NameService>,
+    pub(super) caller: Arc<Caller>,
+}
 
 /// Declares a method for each request: its arguments, its answer, and the request that the leader gets. A function
 /// after the request maps its errors.
@@ -77,17 +84,76 @@ calls! {
         = Request::SetDrain { broker, begin, force }, explain_old_leader;
 }
 
+impl AdmittedCaller {
+    /// The name service that is called.
+    pub(crate) fn service(&self) -> &Arc<NameService> {
+        &self.service
+    }
+
+    /// Executes a request on the leader. `T` is the type inside the [`Answer`] to this request.
+    pub(crate) async fn call<T: TryFrom<Answer, Error = Answer>>(
+        &self,
+        request: Request,
+        deadline: Instant,
+    ) -> Result<T, ServiceError> {
+        self.service.call(Some(&self.caller), request, deadline).await
+    }
+
+    /// A renewal in this caller's name, for [`NameService::renew_unchanged`].
+    pub(crate) fn renewal(&self, renewal: StockRenewal) -> RenewalWithIdentity {
+        RenewalWithIdentity { identity: self.caller.identity.clone(), renewal }
+    }
+
+    /// The leader's alarms, sorted by kind. Without a leader, those of this replica.
+    pub(crate) async fn alarms(&self, deadline: Instant) -> Result<Vec<Alarm>, ServiceError> {
+        match self.service.rounds.leader()? {
+            Some(_) => self.call(Request::Alarms, deadline).await,
+            None => Ok(self.service.alarms.list(self.service.config.node_id)),
+        }
+    }
+
+    /// Saves a snapshot of this replica's tables, and returns the index that it holds.
+    pub(crate) async fn save_snapshot(&self, deadline: Instant) -> Result<Index, ServiceError> {
+        Ok(self.service.log.snapshot(deadline).await?)
+    }
+}
+
 impl NameService {
+    /// Renews the leases of brokers whose registrations are unchanged. Returns one answer for each renewal, in the same
+    /// order.
+    pub(crate) async fn renew_unchanged(
+        self: &Arc<Self>,
+        asked: Vec<RenewalWithIdentity>,
+        deadline: Instant,
+    ) -> Result<Vec<StockRenewalAnswer>, ServiceError> {
+        let count = asked.len();
+        let request = match self.access.cluster_version() >= ACCESS_VERSION {
+            true => Request::RenewWithIdentity(asked),
+            false => {
+                let renewals = asked.into_iter().map(|asked| asked.renewal);
+                Request::RenewUnchanged(renewals.collect())
+            }
+        };
+        let answers: Vec<StockRenewalAnswer> = self.call(None, request, deadline).await?;
+        match answers.len() == count {
+            true => Ok(answers),
+            false => Err(mismatch(&Answer::Renewals(answers))),
+        }
+    }
+
     /// Executes a call here, if its caller may make it. This replica must be the leader, unless each replica answers
     /// the request for itself ([`Request::is_for_each_replica`]).
     pub(super) async fn execute_here(
         self: &Arc<Self>,
         caller: Option<Caller>,
-        request: Request,
+        mut request: Request,
         deadline: Instant,
     ) -> Reply {
         let caller = self.judge(caller, &request)?;
-        planted::execute(self, &caller, request, deadline).await
+        if let Some(reply) = planted::reply_with_bug(self, &mut request, deadline).await {
+            return reply;
+        }
+        self.execute(&caller, request, deadline).await
     }
 
     /// Decides by this replica's tables whether a request is executed, and in whose name.
@@ -122,8 +188,8 @@ impl NameService {
         Caller { identity, role: AccessRole::Admin, address: None, call: call.into() }
     }
 
-    /// Executes a call that its caller may make.
-    pub(super) async fn execute(
+    /// Executes a call whose permission has been checked.
+    async fn execute(
         self: &Arc<Self>,
         caller: &Caller,
         request: Request,

@@ -156,7 +156,7 @@ impl NameService {
     }
 }
 
-/// The answer of another replica, or in words why there is none.
+/// Returns the answer of another replica, or a text that says why there is none.
 pub(super) fn answer_in<T: TryFrom<Answer>>(reply: Result<Reply, CallError>) -> Result<T, String> {
     let answer = reply.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
     T::try_from(answer).map_err(|_| "its answer makes no sense".into())

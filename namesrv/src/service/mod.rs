@@ -1,12 +1,11 @@
 //! The name service as the HTTP API and the gateway for RocketMQ's protocol call it.
 //!
-//! Every replica accepts every call. Reads are answered here ([`NameService::reads`]). What only the leader can do goes
-//! from a method in `calls` through `forwarding` to the dispatch in `calls`, in the name of a caller.
+//! Every replica accepts every call. Reads are answered here ([`NameService::reads`]). Other calls take three steps:
+//! `access` admits the caller, `forwarding` takes the call to the leader, and `calls` executes it there.
 //!
 //! | file | holds |
 //! | --- | --- |
 //! | this file | [`NameService`], and what it says about itself |
-//! | `caller` | admits a caller |
 //! | `forwarding` | takes a call to the leader, and receives it there |
 //! | `calls` | **start here**: the methods for most calls, and what the leader does with each call |
 //! | `request` | what can be asked and answered |
@@ -18,13 +17,12 @@
 //! | `background` | starts the background tasks; tells leases and waiting reads what has changed in the tables |
 //! | `catch_up` | a new replica's first callers wait until it has the whole log |
 //! | `moved` | tells the leader when this replica has another address |
-//! | `planted` | a wrapper around the dispatch, with bugs for tests |
+//! | `planted` | bugs for tests |
 
 mod access;
 mod access_calls;
 mod access_changes;
 mod background;
-pub(crate) mod caller;
 mod calls;
 mod catch_up;
 mod drains;
@@ -45,6 +43,8 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 pub(crate) use self::access::AccessControl;
+pub(crate) use self::background::{Observer, change_sink};
+pub(crate) use self::calls::AdmittedCaller;
 pub(crate) use self::drains::{DrainClocks, refuse_unsafe_drain};
 pub use self::forwarding::PeerCallHandler;
 pub(crate) use self::forwarding::explain_old_leader;
@@ -86,7 +86,7 @@ pub struct NameService {
     pub(crate) incoming_limit: ConcurrencyLimit,
     pub(crate) counters: ServiceCounters,
     pub(crate) drains: DrainClocks,
-    /// It is set when the endpoints may answer by the tables (`catch_up.rs`).
+    /// It is set once the endpoints may answer from the tables (`catch_up.rs`).
     pub(crate) first_catch_up: SetOnce<()>,
     /// Whether the processes of brokers are still there, by their connections and their ports.
     pub(crate) liveness: Liveness,

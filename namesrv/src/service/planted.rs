@@ -1,7 +1,4 @@
-//! A wrapper around the leader's dispatch, which holds [planted bugs](signpost_raft::planted) of registrations and
-//! heartbeats. Without a bug it passes each call on.
-
-use std::sync::Arc;
+//! [Planted bugs](signpost_raft::planted) of registrations and heartbeats.
 
 use signpost_raft::planted::{Bug, planted};
 use tokio::time::Instant;
@@ -9,7 +6,6 @@ use tokio::time::Instant;
 use super::NameService;
 use super::forwarding::Reply;
 use super::request::Request;
-use crate::access::Caller;
 
 fn has_heartbeat_bug() -> bool {
     planted(Bug::DeposedLeaderAcknowledges)
@@ -17,16 +13,16 @@ fn has_heartbeat_bug() -> bool {
         || planted(Bug::AcknowledgedWhileExpiring)
 }
 
-/// See [`NameService::execute`].
-pub(super) async fn execute(
-    service: &Arc<NameService>,
-    caller: &Caller,
-    mut request: Request,
+/// Changes the request or answers it, if a bug is planted. `None` means that the leader executes it as usual.
+pub(super) async fn reply_with_bug(
+    service: &NameService,
+    request: &mut Request,
     deadline: Instant,
-) -> Reply {
-    match &mut request {
+) -> Option<Reply> {
+    match request {
         Request::Heartbeat(heartbeat) if has_heartbeat_bug() => {
-            return Ok(service.lessor.heartbeat_with_bug(heartbeat, deadline).await?.into());
+            let renewed = service.lessor.heartbeat_with_bug(heartbeat, deadline).await;
+            return Some(renewed.map(Into::into));
         }
         Request::Register(register) if planted(Bug::LatePutWins) => {
             // A registration without a claim counts as the latest one.
@@ -36,5 +32,5 @@ pub(super) async fn execute(
         }
         _ => {}
     }
-    service.execute(caller, request, deadline).await
+    None
 }

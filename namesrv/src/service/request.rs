@@ -121,7 +121,7 @@ pub(crate) struct RenewalWithIdentity {
 /// Declares [`Answer`], and converts each type to its variant and back.
 macro_rules! answers {
     ($($variant:ident($type:ty),)*) => {
-        /// What a [`Request`] is answered. Sent between replicas: variants are only ever appended.
+        /// The answer to a [`Request`]. Sent between replicas: variants are only ever appended.
         #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
         pub(crate) enum Answer {
             $($variant($type),)*

@@ -19,9 +19,8 @@ use crate::answers::{MissingBroker, QueueChange, TopicChange, TopicChanged, Writ
 use crate::errors::{Missing, ServiceError};
 use crate::routes::RouteTables;
 use crate::routes::command::{BrokerName, QueueConfig, RouteCommand, Topic};
-use crate::service::NameService;
-use crate::service::caller::AdmittedCaller;
 use crate::service::request::Request;
+use crate::service::{AdmittedCaller, NameService};
 
 /// The pause between two looks whether an embedded broker has done what it has asked for.
 const ASK_INTERVAL: Duration = Duration::from_millis(50);

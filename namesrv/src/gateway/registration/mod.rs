@@ -47,8 +47,7 @@ use crate::answers::{StockRenewal, StockRenewalAnswer};
 use crate::errors::{ServiceError, Unavailable};
 use crate::routes::ORDER_TOPIC_CONFIG;
 use crate::routes::command::{BrokerKey, Register, Unregister};
-use crate::service::NameService;
-use crate::service::caller::AdmittedCaller;
+use crate::service::{AdmittedCaller, NameService};
 
 /// The registrations of stock brokers at one replica.
 pub(super) struct Registrations {

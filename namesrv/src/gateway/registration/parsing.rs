@@ -14,7 +14,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::answers::milliseconds;
 use crate::config::NodeConfig;
-use crate::errors::ServiceError;
+use crate::errors::{ServiceError, require_text};
 use crate::routes::command::{
     BrokerKey, DataVersion, Protocol, QueueConfig, QueueMapping, Register,
 };
@@ -34,14 +34,14 @@ pub(in crate::gateway) fn key_of(
     name: &str,
     id: u64,
 ) -> Result<BrokerKey, ServiceError> {
-    check_text("clusterName", cluster, NAME_BYTES_MAX)?;
-    check_text("brokerName", name, NAME_BYTES_MAX)?;
+    require_text("clusterName", cluster, NAME_BYTES_MAX)?;
+    require_text("brokerName", name, NAME_BYTES_MAX)?;
     Ok(BrokerKey { cluster: cluster.to_owned(), name: name.to_owned(), id })
 }
 
 /// Checks that a field holds text that is short enough for an address.
 pub(in crate::gateway) fn check_address(field: &str, text: &str) -> Result<(), ServiceError> {
-    check_text(field, text, ADDRESS_BYTES_MAX)
+    require_text(field, text, ADDRESS_BYTES_MAX)
 }
 
 /// The command for a registration.
@@ -60,7 +60,7 @@ pub(super) fn register_of(
     }
     let RegisterBody { mut topics, data_version, filter_servers, mut mapping_infos, .. } = body;
     let listed = topics.len();
-    topics.retain(|topic, _| is_text(topic, TOPIC_BYTES_MAX));
+    topics.retain(|topic, _| require_text("topic", topic, TOPIC_BYTES_MAX).is_ok());
     if topics.len() < listed {
         let left_out = listed - topics.len();
         tracing::warn!(broker = %key.name, left_out, "topics with unusable names were left out");
@@ -87,18 +87,6 @@ pub(super) fn register_of(
         takeover: false,
         mappings: mapping_infos.into_iter().map(|(of, info)| (of, mapping_of(info))).collect(),
     })
-}
-
-fn check_text(field: &str, text: &str, bytes_max: usize) -> Result<(), ServiceError> {
-    if is_text(text, bytes_max) {
-        return Ok(());
-    }
-    let expected = format!("1 to {bytes_max} bytes of UTF-8 without control characters");
-    Err(ServiceError::invalid(field, expected))
-}
-
-fn is_text(text: &str, bytes_max: usize) -> bool {
-    (1..=bytes_max).contains(&text.len()) && !text.chars().any(char::is_control)
 }
 
 /// The lease that the broker asks for, or the default one, within the limits of this cluster.

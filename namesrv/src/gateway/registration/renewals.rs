@@ -24,8 +24,8 @@ use crate::gateway::writing::retry;
 use crate::gateway::{Handled, done, failed};
 use crate::machine::View;
 use crate::routes::command::{self, BrokerKey};
-use crate::service::NameService;
-use crate::service::caller::{AdmittedCaller, RenewalWithIdentity};
+use crate::service::request::RenewalWithIdentity;
+use crate::service::{AdmittedCaller, NameService};
 
 /// The maximum number of renewals in one call.
 const BATCH_MAX: usize = 4_096;

@@ -23,7 +23,7 @@ use crate::http::request::{CallRole, identity};
 use crate::http::server::ClientConnection;
 use crate::machine::View;
 use crate::reads::{Consistency, ReadOptions};
-use crate::service::caller::AdmittedCaller;
+use crate::service::AdmittedCaller;
 
 /// How long a page waits for a quorum or for the leader. Then it shows what this replica knows.
 const PATIENCE: Duration = Duration::from_secs(1);
@@ -107,11 +107,11 @@ impl PageRequest {
         let read =
             |consistency| ReadOptions { consistency, min_index: None, deadline: self.soon() };
         if self.api.service.status().leader.is_some()
-            && let Ok(reading) = reads.read(&read(Consistency::Linearizable)).await
+            && let Ok(view) = reads.view(None, &read(Consistency::Linearizable)).await
         {
-            return Ok((reading.view, html! {}));
+            return Ok((view, html! {}));
         }
-        let view = reads.read(&read(Consistency::Local)).await?.view;
+        let view = reads.view(None, &read(Consistency::Local)).await?;
         let warning = html! {
             p.note.warn {
                 "No quorum has confirmed this page. It shows what this replica knew at index " (view.applied) "."

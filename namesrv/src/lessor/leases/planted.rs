@@ -1,4 +1,4 @@
-//! A wrapper around [`Leases::confirm`], which holds two [planted bugs](signpost_raft::planted).
+//! Two [planted bugs](signpost_raft::planted) of [`Leases::confirm`].
 
 use signpost_raft::machine::Term;
 use signpost_raft::planted::{Bug, planted};
@@ -6,16 +6,16 @@ use tokio::time::Instant;
 
 use super::{Leases, RoundEffect};
 
-/// See [`Leases::confirm`]. With a bug, the leases keep the deadlines that they had before.
-pub(in crate::lessor) fn confirm(
+/// Like [`Leases::confirm`], but the leases keep their deadlines. Without a bug it does nothing, and returns `None`.
+pub(in crate::lessor) fn confirm_with_bug(
     leases: &mut Leases,
     term: Term,
     started: Instant,
     now: Instant,
-) -> RoundEffect {
+) -> Option<RoundEffect> {
     let bug = if term > leases.term { Bug::NoFullTtlInNewTerm } else { Bug::NoFullTtlAfterCutOff };
     if !planted(bug) {
-        return leases.confirm(term, started, now);
+        return None;
     }
     let before: Vec<_> =
         leases.by_key.values().map(|lease| (lease.deadline, lease.suspected)).collect();
@@ -23,5 +23,5 @@ pub(in crate::lessor) fn confirm(
     for (lease, before) in leases.by_key.values_mut().zip(before) {
         (lease.deadline, lease.suspected) = before;
     }
-    confirmation
+    Some(confirmation)
 }

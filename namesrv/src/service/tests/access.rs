@@ -6,7 +6,7 @@ use signpost_api::{NewProof, SigningKey};
 use signpost_raft::replica::CallFuture;
 use signpost_testkit::wait::until_true;
 
-use super::super::caller::AdmittedCaller;
+use super::super::AdmittedCaller;
 use super::super::forwarding::UNREADABLE_CALL;
 use super::*;
 use crate::access::{AccessChange, AccessMode, AccessRole, Identity, Need};

@@ -11,7 +11,7 @@ use crate::access::{AccessChange, AccessMode, AccessRole};
 use crate::answers::ModeChange;
 use crate::fake_log::stock_broker::{Stock, stock};
 use crate::fake_log::{master, registration};
-use crate::service::caller::AdmittedCaller;
+use crate::service::AdmittedCaller;
 
 /// Three replicas that enforce the rules. Whoever calls from [`HOST`] may speak for broker `a`.
 async fn enforced() -> (ClusterScene, AdmittedCaller) {

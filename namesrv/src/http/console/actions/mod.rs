@@ -23,7 +23,7 @@ use super::parts::{self, name, sentence};
 use crate::answers::TopicChange;
 use crate::errors::ServiceError;
 use crate::routes::RouteTables;
-use crate::service::caller::AdmittedCaller;
+use crate::service::AdmittedCaller;
 
 /// How many of the brokers that do not have a change are named.
 const MISSING_SHOWN: usize = 20;

@@ -15,7 +15,7 @@ use crate::controller::GroupState;
 use crate::history::author;
 use crate::routes::command::BrokerKey;
 use crate::routes::{Registration, RouteTables, span};
-use crate::service::caller::AdmittedCaller;
+use crate::service::AdmittedCaller;
 
 /// How many drains are listed. The search finds the others.
 const DRAINS: usize = 20;

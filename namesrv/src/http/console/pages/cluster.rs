@@ -18,7 +18,7 @@ use crate::errors::ServiceError;
 use crate::http::cluster::cluster_status;
 use crate::machine::wall_clock_ms;
 use crate::routes::RouteTables;
-use crate::service::caller::AdmittedCaller;
+use crate::service::AdmittedCaller;
 use crate::service::overview::{NoState, ReplicaState};
 
 /// How many minutes and how many brokers the charts show.

@@ -8,7 +8,7 @@ mod topics;
 
 use super::layout::PageResult;
 use super::page_request::PageRequest;
-use crate::service::caller::AdmittedCaller;
+use crate::service::AdmittedCaller;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Section {
