@@ -53,11 +53,10 @@ impl Client {
     ///
     /// # Errors
     /// When there is no replica, or one cannot be read.
-    pub fn new<I>(replicas: I, options: Options) -> Result<Self, OptionsError>
-    where
-        I: IntoIterator,
-        I::Item: AsRef<str>,
-    {
+    pub fn new<I: IntoIterator<Item: AsRef<str>>>(
+        replicas: I,
+        options: Options,
+    ) -> Result<Self, OptionsError> {
         Self::with_dialer(replicas, options, Arc::new(TcpDialer))
     }
 
@@ -65,15 +64,11 @@ impl Client {
     ///
     /// # Errors
     /// As [`Client::new`].
-    pub fn with_dialer<I>(
+    pub fn with_dialer<I: IntoIterator<Item: AsRef<str>>>(
         replicas: I,
         options: Options,
         dialer: Arc<dyn Dial>,
-    ) -> Result<Self, OptionsError>
-    where
-        I: IntoIterator,
-        I::Item: AsRef<str>,
-    {
+    ) -> Result<Self, OptionsError> {
         let mut authorities = Vec::new();
         for replica in replicas {
             let authority = parse_replica(replica.as_ref())?;

@@ -1,24 +1,23 @@
 //! A small random generator (SplitMix64). It takes a seed, so that simulations can repeat a run.
 
 use std::hash::{BuildHasher, Hasher, RandomState};
-use std::sync::{Mutex, PoisonError};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 /// The source of randomness for pauses, renewals and the choice of the first replica.
 #[derive(Debug)]
-pub(crate) struct Jitter(Mutex<u64>);
+pub(crate) struct Jitter(AtomicU64);
 
 impl Jitter {
     /// The same seed gives the same numbers; None takes one from the operating system.
     pub(crate) fn new(seed: Option<u64>) -> Self {
-        Self(Mutex::new(seed.unwrap_or_else(|| RandomState::new().build_hasher().finish())))
+        Self(AtomicU64::new(seed.unwrap_or_else(|| RandomState::new().build_hasher().finish())))
     }
 
     /// The next number.
     pub(crate) fn next(&self) -> u64 {
-        let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        *state = state.wrapping_add(0x9E37_79B9_7F4A_7C15);
-        let mut z = *state;
+        const STEP: u64 = 0x9E37_79B9_7F4A_7C15;
+        let mut z = self.0.fetch_add(STEP, Ordering::Relaxed).wrapping_add(STEP);
         z = (z ^ (z >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
         z = (z ^ (z >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
         z ^ (z >> 31)

@@ -102,11 +102,11 @@ impl Client {
     ///
     /// # Errors
     /// When a name cannot be a topic's, or the names do not fit into one request.
-    pub fn watch<I>(&self, topics: I, options: WatchOptions) -> Result<RouteWatch, WatchError>
-    where
-        I: IntoIterator,
-        I::Item: Into<String>,
-    {
+    pub fn watch<I: IntoIterator<Item: Into<String>>>(
+        &self,
+        topics: I,
+        options: WatchOptions,
+    ) -> Result<RouteWatch, WatchError> {
         let topics: BTreeSet<String> = topics.into_iter().map(Into::into).collect();
         check(&topics)?;
         self.follow_members();
@@ -297,16 +297,14 @@ impl WatchTask {
             let mut next = RouteTable { generation, index, ..RouteTable::default() };
             for topic in topics {
                 let known = table.routes.get(topic).filter(|_| same_history);
-                let route = match (answered.remove(topic), known) {
-                    // Routes that have not changed are shared with the table before.
-                    (Some(route), Some(known)) if route.as_ref() == known.as_deref() => {
-                        known.clone()
+                let route = match answered.remove(topic) {
+                    Some(route) if known.map(Option::as_deref) != Some(route.as_ref()) => {
+                        Some(route.map(Arc::new))
                     }
-                    (Some(route), _) => route.map(Arc::new),
-                    (None, Some(known)) => known.clone(),
-                    (None, None) => continue,
+                    // Routes that have not changed are shared with the table before.
+                    _ => known.cloned(),
                 };
-                next.routes.insert(topic.clone(), route);
+                next.routes.extend(route.map(|route| (topic.clone(), route)));
             }
             let news = !same_history || next.routes != table.routes;
             *table = Arc::new(next);

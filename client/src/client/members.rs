@@ -17,11 +17,7 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(10);
 impl Client {
     /// Adds replicas that were known in an earlier run ([`Client::replicas`]). The client asks them when those that it was
     /// given are gone. What cannot be an address is ignored.
-    pub fn add_known_members<I>(&self, members: I)
-    where
-        I: IntoIterator,
-        I::Item: AsRef<str>,
-    {
+    pub fn add_known_members<I: IntoIterator<Item: AsRef<str>>>(&self, members: I) {
         let members = members.into_iter().filter_map(|member| parse_replica(member.as_ref()).ok());
         members.for_each(|member| self.shared.replicas().add(member, true));
     }

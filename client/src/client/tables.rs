@@ -48,25 +48,23 @@ impl Client {
     }
 
     /// `GET /v1/routes?topics=…`: all at one index.
-    pub async fn routes<'a, I>(&self, topics: I, mode: ReadMode) -> CallResult<Routes>
-    where
-        I: IntoIterator<Item = &'a str>,
-    {
+    pub async fn routes<'a, I: IntoIterator<Item = &'a str>>(
+        &self,
+        topics: I,
+        mode: ReadMode,
+    ) -> CallResult<Routes> {
         self.json(&routes_request(topics, mode)).await
     }
 
     /// Waits up to `wait` until one of the topics changes past `index`, then answers all of them.
     /// [`Client::watch`] does this for as long as it lives.
-    pub async fn routes_after<'a, I>(
+    pub async fn routes_after<'a, I: IntoIterator<Item = &'a str>>(
         &self,
         topics: I,
         index: u64,
         wait: Duration,
         mode: ReadMode,
-    ) -> CallResult<Routes>
-    where
-        I: IntoIterator<Item = &'a str>,
-    {
+    ) -> CallResult<Routes> {
         self.json(&waiting_request(topics, index, wait, mode)).await
     }
 
