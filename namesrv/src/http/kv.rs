@@ -50,7 +50,9 @@ pub(super) async fn put(mut request: CallerRequest<KvPath>) -> HttpResult {
 
 /// `DELETE /v1/kv/{namespace}/{key}`: deletes a value. Succeeds also when there is none.
 pub(super) async fn delete(mut request: CallerRequest<KvPath>) -> HttpResult {
-    let (namespace, key) = names_of(&request)?;
+    let (namespace, key) = request.path.clone();
+    names::to_delete("namespace", &namespace)?;
+    names::to_delete("key", &key)?;
     let if_index = request.query(&["if_index"])?.number("if_index")?;
     let due = request.no_body().await?;
     Ok(request.api.written(request.sender.delete_kv(namespace, key, if_index, due).await?))

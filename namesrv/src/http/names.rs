@@ -10,7 +10,7 @@ use percent_encoding::percent_decode_str;
 
 use super::problem::Excerpt;
 pub(super) use crate::errors::require;
-use crate::errors::{ServiceError, require_text};
+use crate::errors::{ServiceError, check_length, require_text};
 
 /// Longest topic, broker, cluster, namespace and key, in bytes.
 const NAME_BYTES_MAX: usize = 255;
@@ -54,6 +54,12 @@ pub(super) fn broker_or_cluster(field: impl Display, name: &str) -> Checked {
 /// of all languages. Whatever was registered with it can be read and deleted here.
 pub(super) fn registered(field: impl Display, name: &str) -> Checked {
     require_text(field, name, REGISTERED_BYTES_MAX)
+}
+
+/// A topic, namespace or key that is to be deleted. It may hold control characters, because requests 217 and 100 on
+/// port 9876 accept them.
+pub(super) fn to_delete(field: &str, name: &str) -> Checked {
+    check_length(field, name, REGISTERED_BYTES_MAX)
 }
 
 /// A KV namespace or key.

@@ -20,7 +20,7 @@ pub(super) async fn put(mut request: CallerRequest<String>) -> HttpResult {
 
 /// `DELETE /v1/topics/{topic}`: deletes it everywhere.
 pub(super) async fn delete(mut request: CallerRequest<String>) -> HttpResult {
-    names::registered("topic", &request.path)?;
+    names::to_delete("topic", &request.path)?;
     let due = request.no_body().await?;
     change(request, TopicChange::Delete, due).await
 }

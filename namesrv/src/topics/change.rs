@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use signpost_api::TopicPut;
+use signpost_remoting::message::has_legal_characters;
 use tokio::time::{Instant, sleep};
 
 use super::holders::{Reach, away, holders};
@@ -164,6 +165,12 @@ impl LockedTopic<'_> {
         // There is nothing new to say about brokers that are still away.
         let is_here = |name: &&BrokerName| tables.live_master(name).is_some();
         let mut names = holders(tables, topic);
+        if !has_legal_characters(topic) {
+            // Request 217 can route such a name to a broker that cannot have it, and would never confirm its deletion.
+            names.retain(|name| {
+                tables.registrations_of(name).any(|live| live.content.get(topic).is_some())
+            });
+        }
         names.extend(self.left.keys().filter(is_here).cloned());
         let reaches = self.reaches(tables, names.iter().collect()).await;
         let mut away = if names.is_empty() { BTreeSet::new() } else { away(tables) };

@@ -63,7 +63,7 @@ async fn paths() {
         (r#"PUT /v1/brokers/C/broker-a/9007199254740992 {"address":"a:1"}"#, "id"),
         (r#"PUT /v1/brokers/C%20D/broker-a/0 {"address":"a:1"}"#, "cluster"),
         (r#"PUT /v1/brokers/C/broker%2fa/0 {"address":"a:1"}"#, "name"),
-        ("DELETE /v1/topics/a%0ab", "topic"),
+        ("PUT /v1/topics/a%0ab {}", "topic"),
         ("DELETE /v1/topics/TBW102", "topic"),
         ("GET /v1/kv/N/%0a", "key"),
         ("GET /v1/kv/%7f/K", "namespace"),

@@ -1,7 +1,10 @@
 //! Writes that succeed, and the conflicts that the tables decide.
 
 use serde_json::{Value, json};
+use signpost_api::PENDING_TOPICS;
 use signpost_client::types::headers;
+use signpost_namesrv::fake_log::{put_kv, queues};
+use signpost_namesrv::routes::command::RouteCommand;
 
 use crate::fixture::{BROKER, TestApi};
 
@@ -65,6 +68,22 @@ async fn topics_are_made_on_known_brokers_and_deleted_everywhere() {
     assert_eq!(api.delete("/v1/topics/New").await.status, 200);
     assert_eq!(api.get("/v1/routes/New").await.status, 404);
     assert_eq!(api.delete("/v1/topics/New").await.json()["hadNoRoute"], true);
+}
+
+#[tokio::test(start_paused = true)]
+async fn names_that_only_port_9876_accepts_can_be_deleted() {
+    let api = TestApi::with_broker(&[]).await;
+    for (name, encoded) in [("a.b", "a.b"), ("a\nb", "a%0ab")] {
+        let brokers = [("broker-a".into(), queues())].into();
+        api.log.apply(RouteCommand::PutTopic { topic: name.into(), brokers });
+        api.log.apply(put_kv(name, name, "v"));
+        for path in [format!("/v1/topics/{encoded}"), format!("/v1/kv/{encoded}/{encoded}")] {
+            assert_eq!(api.delete(&path).await.status, 200, "{path}");
+        }
+        let tables = &api.service.reads().view_unchecked().tables;
+        assert!(tables.topic(name).is_none() && tables.kv(name, name).is_none());
+        assert!(tables.kv(PENDING_TOPICS, name).is_none(), "the broker would never confirm it");
+    }
 }
 
 #[tokio::test(start_paused = true)]
