@@ -1,10 +1,10 @@
 //! The rules by which a broker keeps its lease, as a pure state machine: it does no I/O, gets the time as an argument (`now`,
 //! since any fixed moment), and its jitter from a seed. [`LeaseKeeper`](crate::LeaseKeeper) drives it.
 //!
-//! One request is in flight at a time, so the writes of a process are executed in the order of their seqs. The rules:
+//! One write is in flight at a time, so the writes of a process are executed in the order of their seqs. The rules:
 //!
 //! - The lease is renewed a quarter to a third of the ttl after the last renewal was *sent*, because claim 7 counts from
-//!   there.
+//!   there. Heartbeats go on while a write is in flight, which may take longer than the ttl.
 //! - 410, `moved` or another history: the registration is gone. Register again under a higher seq.
 //! - `stale`: continue above the seq that the name service knows.
 //! - `superseded`: stop, because another process has registered this broker. Nothing else stops a lease. But a process that

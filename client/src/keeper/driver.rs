@@ -1,5 +1,7 @@
 //! The task that keeps a lease: it sends what `lease.rs` decides, in tokio's time.
 
+use std::future::pending;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -7,7 +9,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until};
 
 use super::Incarnations;
-use crate::client::{BrokerIdentity, Client};
+use crate::client::{BrokerIdentity, CallResult, Client};
 use crate::lease::{Lease, Outgoing, Refusal, Reply, Step, StopCause, TopicChange};
 use crate::outcome::{Answer, CallError};
 use crate::types::{Conflict, Heartbeat};
@@ -109,16 +111,28 @@ impl Driver {
         self.lease.incarnation_stored(stored.is_ok());
     }
 
-    /// Sends a request. Commands are obeyed meanwhile: leaving abandons the request, unless it is a registration.
+    /// Sends a request, and the heartbeats that become due during a registration or a patch. Commands are obeyed
+    /// meanwhile: leaving abandons the request, unless it is a registration.
     async fn send(&mut self, outgoing: Outgoing) {
-        let client = self.client.clone();
-        let broker = self.broker.clone();
-        let former = self.disk.former();
-        let ttl = self.lease.ttl;
-        let mut call = std::pin::pin!(perform(&client, &broker, &former, &outgoing, ttl));
+        let (client, broker, origin) = (&self.client.clone(), &self.broker.clone(), self.origin);
+        let (former, ttl) = (&self.disk.former(), self.lease.ttl);
+        let renews = matches!(outgoing, Outgoing::Register { .. } | Outgoing::Patch(_));
+        let renew = |next: Option<(Duration, Outgoing)>| async move {
+            let Some((due, beat)) = next else { return pending().await };
+            sleep_until(origin + due).await;
+            (origin.elapsed(), perform(client, broker, former, &beat, ttl).await, beat)
+        };
+        let mut call = pin!(perform(client, broker, former, &outgoing, ttl));
+        let mut renewal = pin!(renew(self.lease.next_heartbeat()));
         let outcome = loop {
             tokio::select! {
                 outcome = &mut call => break outcome,
+                (sent_at, outcome, beat) = &mut renewal, if renews => {
+                    let (reply, error) = self.reply_of(&beat, outcome);
+                    self.lease.replied_during_write(sent_at, origin.elapsed(), reply);
+                    self.publish(error);
+                    renewal.set(renew(self.lease.next_heartbeat()));
+                }
                 Some(command) = self.inbox.recv() => {
                     let gives_up = matches!(command, Command::Leave)
                         && !matches!(outgoing, Outgoing::Register { .. });
@@ -129,24 +143,30 @@ impl Driver {
                 }
             }
         };
-        let outcome = outcome.map(|answer| self.judge_history(answer));
-        self.note(&outgoing, &outcome);
-        let reply = outcome.as_ref().map_or_else(|e| Reply::Refused(e.into()), Clone::clone);
-        self.lease.replied(self.origin.elapsed(), reply);
-        self.publish(outcome.err());
+        let (reply, error) = self.reply_of(&outgoing, outcome);
+        self.lease.replied(origin.elapsed(), reply);
+        self.publish(error);
     }
 
-    /// A restored cluster knows the epoch from its backup, but not the topics that have changed since. It refuses the
-    /// epoch only if no other call of this client has learnt the new uuid before. So its acknowledgement counts as a
-    /// refusal, too.
-    fn judge_history(&mut self, Answer { value, freshness }: Answer<Reply>) -> Reply {
-        match value {
-            Reply::Registered(_) => self.registered_in = freshness.cluster,
+    /// Logs and counts an acknowledgement.
+    fn acknowledged(&mut self, Answer { value, freshness }: Answer<Reply>) -> Reply {
+        let broker = &self.broker;
+        match &value {
+            Reply::Registered(registered) => {
+                self.registered_in = freshness.cluster;
+                self.status.send_modify(|status| status.registrations += 1);
+                let (epoch, ttl_ms) = (registered.epoch, registered.lease_ttl_ms);
+                tracing::info!(%broker, epoch, ttl_ms, "registered");
+            }
+            // A restored cluster knows the epoch from its backup, but not the topics that have changed since. It refuses
+            // the epoch only if no other call of this client has learnt the new uuid before. So its acknowledgement counts
+            // as a refusal, too.
             Reply::Renewed(_) | Reply::Patched(_) if freshness.cluster != self.registered_in => {
-                tracing::warn!(broker = %self.broker, "the name cluster is another one: registering again");
+                tracing::warn!(%broker, "the name cluster is another one: registering again");
                 return Reply::Refused(Refusal::OtherHistory);
             }
-            _ => {}
+            Reply::Renewed(_) => self.status.send_modify(|status| status.renewals += 1),
+            reply => tracing::debug!(%broker, ?reply, "acknowledged"),
         }
         value
     }
@@ -169,43 +189,33 @@ impl Driver {
         });
     }
 
-    /// Writes the outcome into the log, and counts successes.
-    fn note(&self, outgoing: &Outgoing, outcome: &Result<Reply, CallError>) {
-        let broker = &self.broker;
-        match outcome {
-            Ok(Reply::Registered(registered)) => {
-                self.status.send_modify(|status| status.registrations += 1);
-                let (epoch, ttl_ms) = (registered.epoch, registered.lease_ttl_ms);
-                tracing::info!(%broker, epoch, ttl_ms, "registered");
+    /// What an outcome means for the lease, and its error. A failure is logged.
+    fn reply_of(&mut self, to: &Outgoing, ended: CallResult<Reply>) -> (Reply, Option<CallError>) {
+        let error = match ended {
+            Ok(answer) => return (self.acknowledged(answer), None),
+            Err(error) => error,
+        };
+        let (broker, refusal) = (&self.broker, Refusal::from(&error));
+        let what = match to {
+            Outgoing::Register { .. } => "register",
+            Outgoing::Heartbeat(_) => "heartbeat",
+            Outgoing::Patch(_) => "patch",
+            Outgoing::Unregister { .. } => "unregister",
+        };
+        match refusal {
+            Refusal::Superseded(_) => {
+                tracing::warn!(%broker, %error, what, "a higher incarnation is known");
             }
-            Ok(Reply::Renewed(_)) => self.status.send_modify(|status| status.renewals += 1),
-            Ok(reply) => tracing::debug!(%broker, ?reply, "acknowledged"),
-            Err(error) => {
-                let (what, refusal) = (name_of(outgoing), Refusal::from(error));
-                match refusal {
-                    Refusal::Superseded(_) => {
-                        tracing::warn!(%broker, %error, what, "a higher incarnation is known");
-                    }
-                    Refusal::Gone | Refusal::OtherHistory => {
-                        tracing::warn!(%broker, %error, what, "registration is gone: registering again");
-                    }
-                    // Only the first of several errors is a warning.
-                    _ if self.status.borrow().last_error.is_none() => {
-                        tracing::warn!(%broker, %error, what, "name cluster: will try again");
-                    }
-                    _ => tracing::debug!(%broker, %error, what, "name cluster: will try again"),
-                }
+            Refusal::Gone | Refusal::OtherHistory => {
+                tracing::warn!(%broker, %error, what, "registration is gone: registering again");
             }
+            // Only the first of several errors is a warning.
+            _ if self.status.borrow().last_error.is_none() => {
+                tracing::warn!(%broker, %error, what, "name cluster: will try again");
+            }
+            _ => tracing::debug!(%broker, %error, what, "name cluster: will try again"),
         }
-    }
-}
-
-fn name_of(outgoing: &Outgoing) -> &'static str {
-    match outgoing {
-        Outgoing::Register { .. } => "register",
-        Outgoing::Heartbeat(_) => "heartbeat",
-        Outgoing::Patch(_) => "patch",
-        Outgoing::Unregister { .. } => "unregister",
+        (Reply::Refused(refusal), Some(error))
     }
 }
 
@@ -216,7 +226,7 @@ async fn perform(
     former: &[u64],
     outgoing: &Outgoing,
     ttl: Duration,
-) -> Result<Answer<Reply>, CallError> {
+) -> CallResult<Reply> {
     match outgoing {
         Outgoing::Register { registration, takeover } => {
             let client = client.with_timeout(REGISTER_TIMEOUT);

@@ -173,20 +173,36 @@ impl Lease {
         if let Some(incarnation) = self.raise_to {
             return Step::RaiseIncarnation(incarnation);
         }
-        if let Some(epoch) = self.epoch.filter(|_| now >= self.renew.at) {
-            let beat = Heartbeat { incarnation: Some(self.claim.incarnation), epoch };
-            return self.send(now, SentRequest::Heartbeat, Outgoing::Heartbeat(beat));
-        }
+        let renew_at = match self.next_heartbeat() {
+            Some((at, beat)) if now >= at => return self.send(now, SentRequest::Heartbeat, beat),
+            later => later.map_or(Duration::MAX, |(at, _)| at),
+        };
         let has_writes = self.registration_due || self.has_pending();
         if !has_writes || now < self.write.at {
             let write_at = if has_writes { self.write.at } else { Duration::MAX };
-            let renew_at = self.epoch.map_or(Duration::MAX, |_| self.renew.at);
             return Step::WaitUntil(write_at.min(renew_at));
         }
         match self.epoch.filter(|_| !self.registration_due) {
             Some(epoch) => self.send_patch(now, epoch),
             None => self.send_registration(now),
         }
+    }
+
+    /// The next heartbeat, and when it is due. `None` means that the broker is not registered.
+    pub(crate) fn next_heartbeat(&self) -> Option<(Duration, Outgoing)> {
+        let beat = Heartbeat { incarnation: Some(self.claim.incarnation), epoch: self.epoch? };
+        Some((self.renew.at, Outgoing::Heartbeat(beat)))
+    }
+
+    /// Takes the reply to a heartbeat that was sent while a write is in flight. A refusal only leads to another try,
+    /// because that write may have begun a new epoch.
+    pub(crate) fn replied_during_write(&mut self, sent_at: Duration, now: Duration, reply: Reply) {
+        let pause = match reply {
+            Reply::Renewed(renewed) => return self.renewed(sent_at, renewed.lease_ttl_ms),
+            Reply::Refused(Refusal::NotDone(pause)) => pause,
+            _ => None,
+        };
+        self.retry_later(now, SentRequest::Heartbeat, pause);
     }
 
     fn send_registration(&mut self, now: Duration) -> Step {
@@ -345,6 +361,8 @@ impl Lease {
     }
 
     fn renewed(&mut self, sent_at: Duration, ttl_ms: u64) {
+        // Heartbeats may have overtaken a registration.
+        let sent_at = self.held_until.map_or(sent_at, |until| sent_at.max(until - self.ttl));
         self.ttl = Duration::from_millis(ttl_ms.max(1));
         self.held_until = Some(sent_at + self.ttl);
         let pause = self.jitter.between(self.ttl / 4, self.ttl / 3);

@@ -12,6 +12,7 @@ use signpost_client::{
     TopicChange,
 };
 use signpost_testkit::name_cluster::{FakeCluster, Mode, Scripted};
+use signpost_testkit::wait::throughout;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::broker;
@@ -177,6 +178,24 @@ async fn a_patch_of_unknown_outcome_ends_in_the_right_topics() {
         keeper.change_topics(change("t", None));
         until(&keeper, |status| status.settled).await;
         assert!(!fake.state().tables.topics().contains_key("t"));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn heartbeats_go_on_during_a_patch_or_a_registration_that_takes_longer_than_the_ttl() {
+    let slow = || Scripted { delay: TTL, ..Scripted::status(504) };
+    // A registration follows a patch whose outcome is unknown.
+    for answers in [vec![slow()], vec![Scripted::status(504), slow()]] {
+        let fake = FakeCluster::new(1);
+        let brief = Registration { lease_ttl_ms: Some(600), ..crate::registration(1) };
+        let options = LeaseOptions { incarnation: 7, takeover: false, seed: Some(1) };
+        let keeper = LeaseKeeper::start(fake.client(Options::default()), broker(), brief, options);
+        until(&keeper, |status| status.settled).await;
+        fake.script(0, answers);
+        keeper.change_topics(change("t", Some(TopicConfig::default())));
+        let is_held = async || assert!(keeper.status().borrow().held_until > Some(Instant::now()));
+        throughout(Duration::from_secs(5), is_held).await;
+        assert!(fake.state().tables.topics().contains_key("t"));
     }
 }
 
