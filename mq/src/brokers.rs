@@ -26,7 +26,7 @@ const HOLD_SLACK: Duration = Duration::from_secs(10);
 /// Connections to brokers, or to name servers. They close when this is dropped.
 pub(crate) struct Brokers {
     client: Client,
-    timeout: Duration,
+    pub(crate) timeout: Duration,
 }
 
 pub(crate) fn command(code: i32, ext: ExtFields) -> RemotingCommand {

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use futures_util::stream::{FuturesUnordered, StreamExt};
 use signpost_client::types::{BrokerData, QueueData, Route};
 use signpost_client::{RouteTable, RouteWatch};
 use signpost_remoting::body::{ClusterInfo, TopicList, TopicRouteData};
@@ -46,28 +47,35 @@ impl NameServers {
         Ok(Self { addresses, requests, poll, current: AtomicUsize::new(0) })
     }
 
-    /// Asks one server after the other until one succeeds, and reads its answer. A server that has just been restarted
-    /// knows no topic, so the others are also asked after that answer.
+    /// Asks the current server, and all others if it fails or is silent for a fifth of the timeout. Reads the first
+    /// success. A server that has just been restarted knows no topic, so the others are also asked after that answer. But
+    /// they get only that fifth then, or a frozen one would hold up every poll that includes a missing topic.
     async fn ask<T, E: std::fmt::Display>(
         &self,
         request: RemotingCommand,
         read: fn(&[u8]) -> Result<T, E>,
     ) -> Result<T, Error> {
-        let first = self.current.load(Ordering::Relaxed);
-        let mut failure = None;
-        for at in (0..self.addresses.len()).map(|step| (first + step) % self.addresses.len()) {
-            let address = &self.addresses[at];
-            match self.requests.call(address, request.clone()).await {
-                Ok(answer) => {
+        let (first, request) = (self.current.load(Ordering::Relaxed), &request);
+        let mut calls = (first..self.addresses.len()).chain(0..first).map(|at| async move {
+            (at, self.requests.call(&self.addresses[at], request.clone()).await)
+        });
+        let (mut asked, mut failure) = (FuturesUnordered::from_iter(calls.next()), None);
+        loop {
+            let code = failure.as_ref().and_then(Error::code);
+            match timeout(self.requests.timeout / 5, asked.next()).await {
+                Ok(Some((at, Ok(answer)))) => {
                     self.current.store(at, Ordering::Relaxed);
+                    let address = &self.addresses[at];
                     return read(&answer.body).map_err(|error| Error::malformed(address, error));
                 }
                 // An answer explains more than a server that is down.
-                Err(error) if error.code().is_some() || failure.is_none() => failure = Some(error),
-                Err(_) => {}
+                Ok(Some((_, Err(error)))) if error.code().is_none() && failure.is_some() => {}
+                Ok(Some((_, Err(error)))) => failure = Some(error),
+                Err(_silence) if code != Some(response::TOPIC_NOT_EXIST) => {}
+                Ok(None) | Err(_) => return Err(failure.expect("there is at least one server")),
             }
+            asked.extend(&mut calls);
         }
-        Err(failure.expect("there is at least one server"))
     }
 
     /// The route of a topic. `None` means that no server that answers has it.
