@@ -6,11 +6,12 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::{FutureExt, Shared};
+use parking_lot::Mutex;
 use signpost_tls::TlsClient;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
@@ -184,7 +185,7 @@ impl Client {
     }
 
     fn connecting(&self, address: &str) -> Connecting {
-        let mut connections = self.shared.connections();
+        let mut connections = self.shared.connections.lock();
         match connections.get(address) {
             Some((_, connecting)) if is_usable(connecting) => connecting.clone(),
             _ => {
@@ -231,13 +232,9 @@ impl Client {
 }
 
 impl ClientState {
-    fn connections(&self) -> MutexGuard<'_, BTreeMap<String, (u64, Connecting)>> {
-        self.connections.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Makes the next request to this address open a new connection, if the one with this id is still in use.
     fn forget(&self, address: &str, id: u64) {
-        let mut connections = self.connections();
+        let mut connections = self.connections.lock();
         if connections.get(address).is_some_and(|(in_use, _)| *in_use == id) {
             connections.remove(address);
         }

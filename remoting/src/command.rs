@@ -21,9 +21,9 @@ const ONEWAY_FLAG: i32 = 2;
 pub enum HeaderKind {
     /// JSON object, type byte 0: what every client can read.
     #[default]
-    Json,
+    Json = 0,
     /// RocketMQ's binary layout, type byte 1.
-    Binary,
+    Binary = 1,
 }
 
 /// A request or a response of RocketMQ's remoting protocol (RocketMQ `RemotingCommand`).

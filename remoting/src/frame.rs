@@ -183,17 +183,12 @@ impl FrameCodec {
     fn append(&self, command: &RemotingCommand, dst: &mut BytesMut) -> Result<(), FrameError> {
         let start = dst.len();
         dst.put_bytes(0, HEADER_START);
-        let type_byte = match command.header {
-            HeaderKind::Json => {
-                header::json::encode(command, dst);
-                0
-            }
-            HeaderKind::Binary => {
-                header::binary::encode(command, dst)?;
-                1
-            }
-        };
-        let words = self.words(type_byte, dst.len() - start - HEADER_START, command.body.len())?;
+        let kind = command.header;
+        match kind {
+            HeaderKind::Json => header::json::encode(command, dst),
+            HeaderKind::Binary => header::binary::encode(command, dst)?,
+        }
+        let words = self.words(kind, dst.len() - start - HEADER_START, command.body.len())?;
         dst[start..][..words.len()].copy_from_slice(&words);
         dst.extend_from_slice(&command.body);
         Ok(())
@@ -209,13 +204,12 @@ impl FrameCodec {
         body: &[u8],
         dst: &mut BytesMut,
     ) -> Result<(), FrameError> {
-        let Halves { before, after } = response.halves(kind);
         let (mut digits, big_endian) = (itoa::Buffer::new(), opaque.to_be_bytes());
-        let (type_byte, id) = match kind {
-            HeaderKind::Json => (0, digits.format(opaque).as_bytes()),
-            HeaderKind::Binary => (1, &big_endian[..]),
+        let (Halves { before, after }, id) = match kind {
+            HeaderKind::Json => (&response.json, digits.format(opaque).as_bytes()),
+            HeaderKind::Binary => (&response.binary, &big_endian[..]),
         };
-        let words = self.words(type_byte, before.len() + id.len() + after.len(), body.len())?;
+        let words = self.words(kind, before.len() + id.len() + after.len(), body.len())?;
         for part in [&words[..], &before[..], id, &after[..], body] {
             dst.extend_from_slice(part);
         }
@@ -223,12 +217,7 @@ impl FrameCodec {
     }
 
     /// The first eight bytes of a frame whose header and body have these lengths.
-    fn words(
-        &self,
-        type_byte: u32,
-        header: usize,
-        body: usize,
-    ) -> Result<[u8; HEADER_START], FrameError> {
+    fn words(&self, kind: HeaderKind, header: usize, body: usize) -> Result<[u8; 8], FrameError> {
         let header_limit = self.limits.max_header_bytes.min(HEADER_LENGTH_MAX_BYTES);
         if header > header_limit {
             return Err(FrameError::HeaderTooLarge { bytes: header, limit: header_limit });
@@ -238,11 +227,8 @@ impl FrameCodec {
         if whole > limit {
             return Err(FrameError::TooLarge { bytes: whole, limit });
         }
-        let (length, header) = ((whole - LENGTH_WORD_BYTES) as u32, header as u32);
-        let mut words = [0; HEADER_START];
-        words[..4].copy_from_slice(&length.to_be_bytes());
-        words[4..].copy_from_slice(&(type_byte << 24 | header).to_be_bytes());
-        Ok(words)
+        let length = (whole - LENGTH_WORD_BYTES) as u64;
+        Ok((length << 32 | (kind as u64) << 24 | header as u64).to_be_bytes())
     }
 }
 

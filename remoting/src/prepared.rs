@@ -8,8 +8,8 @@ use crate::{FrameError, HeaderKind, RemotingCommand, header};
 #[derive(Debug)]
 pub struct Prepared {
     code: i32,
-    json: Halves,
-    binary: Halves,
+    pub(crate) json: Halves,
+    pub(crate) binary: Halves,
 }
 
 /// The bytes of a header before and after the id.
@@ -41,12 +41,5 @@ impl Prepared {
     /// The response code.
     pub fn code(&self) -> i32 {
         self.code
-    }
-
-    pub(crate) fn halves(&self, kind: HeaderKind) -> &Halves {
-        match kind {
-            HeaderKind::Json => &self.json,
-            HeaderKind::Binary => &self.binary,
-        }
     }
 }

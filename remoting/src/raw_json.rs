@@ -40,8 +40,7 @@ pub(crate) fn for_each_member<'a, K: Deserialize<'a>>(
     object: &'a RawValue,
     each: impl FnMut(K, &'a RawValue) -> serde_json::Result<()>,
 ) -> serde_json::Result<()> {
-    let members = Members { each, keys: PhantomData };
-    serde_json::Deserializer::from_str(object.get()).deserialize_any(members)
+    serde_json::Deserializer::from_str(object.get()).deserialize_any(Members(each, PhantomData))
 }
 
 /// Calls `each` with the name and the value of every field of an object, but for those that are null.
@@ -79,10 +78,7 @@ impl<'de, F: FnMut(&'de RawValue) -> serde_json::Result<()>> Visitor<'de> for El
     }
 }
 
-struct Members<K, F> {
-    each: F,
-    keys: PhantomData<K>,
-}
+struct Members<K, F>(F, PhantomData<K>);
 
 impl<'de, K, F> Visitor<'de> for Members<K, F>
 where
@@ -97,7 +93,7 @@ where
 
     fn visit_map<A: MapAccess<'de>>(mut self, mut object: A) -> Result<(), A::Error> {
         while let Some((key, value)) = object.next_entry()? {
-            (self.each)(key, value).map_err(A::Error::custom)?;
+            (self.0)(key, value).map_err(A::Error::custom)?;
         }
         Ok(())
     }

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use signpost_tls::TlsClient;
 use tokio::time::Instant;
 
@@ -43,7 +44,7 @@ struct TlsDialer {
 
 impl TlsDialer {
     async fn dial(&self, address: String) -> io::Result<(Box<dyn Stream>, SocketAddr)> {
-        if self.plain().get(&address).is_some_and(|until| Instant::now() < *until) {
+        if self.plain.lock().get(&address).is_some_and(|until| Instant::now() < *until) {
             return (self.dial)(address).await;
         }
         let (stream, peer) = (self.dial)(address.clone()).await?;
@@ -57,14 +58,10 @@ impl TlsDialer {
         // A server that has just ended refuses this connection, and may speak TLS when it is back.
         let dialled = (self.dial)(address.clone()).await?;
         let now = Instant::now();
-        let mut plain = self.plain();
+        let mut plain = self.plain.lock();
         plain.retain(|_, until| now < *until);
         plain.insert(address, now + PLAIN_TIME);
         Ok(dialled)
-    }
-
-    fn plain(&self) -> MutexGuard<'_, BTreeMap<String, Instant>> {
-        self.plain.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -64,9 +64,6 @@ pub(crate) async fn run<Io: AsyncRead + AsyncWrite + Unpin>(
     };
     let mut end = EndNotice { connection: connection.clone(), handler: handler.clone(), ended };
     opened(&connection);
-    let closed = connection.0.closed.clone();
-    let close = closed.cancelled_owned().map(|()| Signal::Close).boxed();
-    let drain = stop.drain.cancelled_owned().map(|()| Signal::Drain).boxed();
     let mut engine = Engine {
         io,
         outbox: Outbox::default(),
@@ -84,7 +81,8 @@ pub(crate) async fn run<Io: AsyncRead + AsyncWrite + Unpin>(
         time_limits: TimeLimits::new(limits),
         wake_flag: WakeFlag::new(),
         poll_queue: true,
-        signals: [close, drain].into_iter().collect(),
+        close: connection.0.closed.clone().cancelled_owned().boxed(),
+        drain: stop.drain.cancelled_owned().boxed(),
         connection,
         handler,
         limits,
@@ -153,7 +151,9 @@ struct Engine<Io> {
     wake_flag: WakeFlag,
     /// Whether the queue of outgoing requests may have something.
     poll_queue: bool,
-    signals: FuturesUnordered<BoxFuture<'static, Signal>>,
+    /// The two signals of [`Stop`].
+    close: BoxFuture<'static, ()>,
+    drain: BoxFuture<'static, ()>,
     connection: Connection,
     handler: Arc<dyn Handler>,
     limits: ConnectionLimits,
@@ -166,12 +166,10 @@ impl<Io: AsyncRead + AsyncWrite + Unpin> Engine<Io> {
             self.poll_queue = true;
             self.time_limits.woken();
             let mut cx = self.wake_flag.context();
-            while let Poll::Ready(Some(signal)) = Pin::new(&mut self.signals).poll_next(&mut cx) {
-                match signal {
-                    Signal::Close => return Poll::Ready(CloseReason::Requested),
-                    Signal::Drain => self.draining = true,
-                }
+            if self.close.poll_unpin(&mut cx).is_ready() {
+                return Poll::Ready(CloseReason::Requested);
             }
+            self.draining = self.draining || self.drain.poll_unpin(&mut cx).is_ready();
         }
         loop {
             let mut is_active = self.collect(cx);
@@ -377,14 +375,6 @@ impl<Io: AsyncRead + AsyncWrite + Unpin> Engine<Io> {
         }
         self.calls.fail(self.outbox.written_total);
     }
-}
-
-/// What others may tell the connection, each once.
-enum Signal {
-    /// End at once.
-    Close,
-    /// Begin no more requests, and end when all are answered.
-    Drain,
 }
 
 /// What an answer must repeat of its request.

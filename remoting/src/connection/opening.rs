@@ -10,7 +10,7 @@ use std::task::{Poll, ready};
 use bytes::{Buf as _, BytesMut};
 use signpost_tls::{AcceptedStream, TlsPeer};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, timeout_at};
 
 use super::{CloseReason, ConnectionLimits, Handler, Stop};
 use crate::proxy::{self, Header, Start};
@@ -113,14 +113,10 @@ impl Opening {
         due: Instant,
         too_late: impl Fn() -> CloseReason,
     ) -> Result<(), CloseReason> {
-        tokio::select! {
-            biased;
-            read = read_some(io, &mut self.inbox) => match read {
-                Ok(0) => Err(CloseReason::ByPeer),
-                Ok(_) => Ok(()),
-                Err(error) => Err(CloseReason::of_error(&error)),
-            },
-            () = sleep_until(due) => Err(too_late()),
+        match timeout_at(due, read_some(io, &mut self.inbox)).await.map_err(|_| too_late())? {
+            Ok(0) => Err(CloseReason::ByPeer),
+            Ok(_) => Ok(()),
+            Err(error) => Err(CloseReason::of_error(&error)),
         }
     }
 }

@@ -99,20 +99,18 @@ impl TimeLimits {
                 self.last_active = now;
             }
             let ConnectionLimits { idle, stall, frame_time, .. } = self.limits;
-            let unread = self.unread_since.map(|since| since + stall);
-            if unread.is_some_and(|due| due <= now) {
-                return Poll::Ready(CloseReason::SlowReader(stall));
+            let mut next = now + Self::idle_check(&self.limits);
+            for (since, limit, reason) in [
+                (self.unread_since, stall, CloseReason::SlowReader(stall)),
+                (self.incomplete_since, frame_time, CloseReason::SlowWriter(frame_time)),
+                (Some(self.last_active), idle, CloseReason::Idle(idle)),
+            ] {
+                let Some(due) = since.map(|since| since + limit) else { continue };
+                if due <= now {
+                    return Poll::Ready(reason);
+                }
+                next = next.min(due);
             }
-            let incomplete = self.incomplete_since.map(|since| since + frame_time);
-            if incomplete.is_some_and(|due| due <= now) {
-                return Poll::Ready(CloseReason::SlowWriter(frame_time));
-            }
-            let idle_at = self.last_active + idle;
-            if idle_at <= now {
-                return Poll::Ready(CloseReason::Idle(idle));
-            }
-            let check_at = idle_at.min(now + Self::idle_check(&self.limits));
-            let next = [unread, incomplete].into_iter().flatten().fold(check_at, Instant::min);
             self.timer.as_mut().reset(next);
         }
         Poll::Pending

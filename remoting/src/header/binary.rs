@@ -66,9 +66,6 @@ pub(crate) fn decode(mut header: &[u8]) -> Result<RemotingCommand, FrameError> {
     let remark = text(&mut header, 4, "the remark")?;
     command.remark = (!remark.is_empty()).then(|| remark.to_owned());
 
-    if header.len() < 4 {
-        return Err(FrameError::Header("the fields' length is missing".to_owned()));
-    }
     let mut fields = take(&mut header, 4, "the fields")?;
     while !fields.is_empty() {
         let key = text(&mut fields, 2, "a field's name")?;

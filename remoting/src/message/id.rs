@@ -1,14 +1,13 @@
 //! The two kinds of message ids. Both have 32 upper-case hexadecimal digits, or 56 with IPv6.
 
-use std::fmt::Write as _;
 use std::net::{IpAddr, SocketAddr};
+
+use chrono::{DateTime, Datelike as _};
 
 /// Where a message lies: `ip | port (4 bytes) | physical offset (8 bytes)`. `mqadmin` dials the
 /// address inside it (RocketMQ `MessageDecoder.createMessageId`).
 pub fn offset_id(store_host: SocketAddr, physical_offset: i64) -> String {
-    let mut id = ip_hex(store_host.ip());
-    write!(id, "{:08X}{physical_offset:016X}", store_host.port()).expect("a String takes all");
-    id
+    format!("{}{:08X}{physical_offset:016X}", ip_hex(store_host.ip()), store_host.port())
 }
 
 /// Reads the store host and the physical offset from an offset id.
@@ -41,25 +40,16 @@ pub struct Process {
 /// The client's id of a message (property UNIQ_KEY): `ip | pid (2 bytes) | nonce (4) | ms since the
 /// month began (4) | counter (2)` (RocketMQ `MessageClientIDSetter`).
 pub fn unique_id(process: &Process, now_ms: i64, counter: u16) -> String {
-    let mut id = ip_hex(process.ip);
     let since_ms = now_ms - month_start_ms(now_ms);
-    let (pid, nonce) = (process.pid, process.nonce);
-    write!(id, "{pid:04X}{nonce:08X}{since_ms:08X}{counter:04X}").expect("a String takes all");
-    id
+    let Process { ip, pid, nonce } = *process;
+    format!("{}{pid:04X}{nonce:08X}{since_ms:08X}{counter:04X}", ip_hex(ip))
 }
 
 /// When the month (in UTC) of a time began, both in ms since 1970.
 fn month_start_ms(now_ms: i64) -> i64 {
     const DAY_MS: i64 = 86_400_000;
-    let days = now_ms.div_euclid(DAY_MS);
-    // Years of the Gregorian calendar, counted from a 1 March, repeat every 146,097 days.
-    let day_of_era = (days + 719_468).rem_euclid(146_097);
-    let year_of_era =
-        (day_of_era - day_of_era / 1_460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let month = (5 * day_of_year + 2) / 153;
-    let day_of_month = day_of_year - (153 * month + 2) / 5;
-    (days - day_of_month) * DAY_MS
+    let day_of_month = DateTime::from_timestamp_millis(now_ms).map_or(0, |now| now.day0());
+    (now_ms.div_euclid(DAY_MS) - i64::from(day_of_month)) * DAY_MS
 }
 
 fn ip_hex(ip: IpAddr) -> String {

@@ -2,9 +2,10 @@
 //! closed for new ones: most clients keep a connection to every name server, and use it rarely.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
@@ -86,7 +87,7 @@ impl ConnectionSlots {
             received_bytes: 0,
             silent_since: Instant::now(),
         };
-        let mut used = self.lock();
+        let mut used = self.used.lock();
         used.connections.insert(id, connection);
         self.warn_if_few_are_free(&mut used);
         Slot { slots: Arc::clone(self), id, end, _permit: permit }
@@ -95,7 +96,7 @@ impl ConnectionSlots {
     /// Closes the connections that have been silent longest, if the limits allow that.
     fn close_silent(&self) {
         let now = Instant::now();
-        let mut used = self.lock();
+        let mut used = self.used.lock();
         let mut silent = Vec::new();
         if let Some(silence) = self.limits.silence {
             for (id, open) in &mut used.connections {
@@ -144,16 +145,12 @@ impl ConnectionSlots {
             used.has_warned = false;
         }
     }
-
-    fn lock(&self) -> MutexGuard<'_, UsedSlots> {
-        self.used.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Slot {
     /// The first frame of the connection begins.
     pub(super) fn opened(&self, connection: &Connection) {
-        if let Some(open) = self.slots.lock().connections.get_mut(&self.id) {
+        if let Some(open) = self.slots.used.lock().connections.get_mut(&self.id) {
             open.connection = Some(connection.clone());
         }
     }
@@ -161,6 +158,6 @@ impl Slot {
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        self.slots.lock().connections.remove(&self.id);
+        self.slots.used.lock().connections.remove(&self.id);
     }
 }

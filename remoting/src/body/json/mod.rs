@@ -130,12 +130,18 @@ impl UnquotedIntegerKeys {
         }
         Ok(())
     }
+}
 
-    fn leave_out_quote(&mut self) {
-        if *self == Self::HeldBack {
-            *self = Self::LeftOut;
+/// Implements the formatter's methods for these types of integers.
+macro_rules! write_integers {
+    ($($method:ident: $kind:ty),+) => {$(
+        fn $method<W: ?Sized + Write>(&mut self, writer: &mut W, value: $kind) -> io::Result<()> {
+            if *self == Self::HeldBack {
+                *self = Self::LeftOut;
+            }
+            CompactFormatter.$method(writer, value)
         }
-    }
+    )+};
 }
 
 impl Formatter for UnquotedIntegerKeys {
@@ -145,12 +151,11 @@ impl Formatter for UnquotedIntegerKeys {
     }
 
     fn end_string<W: ?Sized + Write>(&mut self, writer: &mut W) -> io::Result<()> {
-        if *self == Self::LeftOut {
-            *self = Self::Written;
-            return Ok(());
+        match std::mem::replace(self, Self::Written) {
+            Self::Written => writer.write_all(b"\""),
+            Self::HeldBack => writer.write_all(b"\"\""),
+            Self::LeftOut => Ok(()),
         }
-        self.write_quote(writer)?;
-        writer.write_all(b"\"")
     }
 
     fn write_string_fragment<W: ?Sized + Write>(
@@ -171,25 +176,7 @@ impl Formatter for UnquotedIntegerKeys {
         CompactFormatter.write_char_escape(writer, escape)
     }
 
-    fn write_i32<W: ?Sized + Write>(&mut self, writer: &mut W, value: i32) -> io::Result<()> {
-        self.leave_out_quote();
-        CompactFormatter.write_i32(writer, value)
-    }
-
-    fn write_i64<W: ?Sized + Write>(&mut self, writer: &mut W, value: i64) -> io::Result<()> {
-        self.leave_out_quote();
-        CompactFormatter.write_i64(writer, value)
-    }
-
-    fn write_u32<W: ?Sized + Write>(&mut self, writer: &mut W, value: u32) -> io::Result<()> {
-        self.leave_out_quote();
-        CompactFormatter.write_u32(writer, value)
-    }
-
-    fn write_u64<W: ?Sized + Write>(&mut self, writer: &mut W, value: u64) -> io::Result<()> {
-        self.leave_out_quote();
-        CompactFormatter.write_u64(writer, value)
-    }
+    write_integers!(write_i32: i32, write_i64: i64, write_u32: u32, write_u64: u64);
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@
 
 use std::io::{self, Read as _, Write};
 
+use bytes::Buf as _;
 use flate2::Compression;
 use flate2::bufread::ZlibDecoder;
 use flate2::write::ZlibEncoder;
@@ -74,25 +75,19 @@ struct Rest<'a>(&'a [u8]);
 
 impl<'a> Rest<'a> {
     fn word(&mut self, what: &str) -> Result<usize, BodyError> {
-        let Some((word, rest)) = self.0.split_first_chunk::<WORD_BYTES>() else {
+        let Ok(number) = self.0.try_get_i32() else {
             return Err(BodyError::Layout(format!("it ends where the length of {what} should be")));
         };
-        self.0 = rest;
-        let number = i32::from_be_bytes(*word);
         usize::try_from(number)
             .map_err(|_| BodyError::Layout(format!("the length of {what} is {number}")))
     }
 
     /// The next part, whose length is in the word before it.
     fn counted(&mut self, what: &str) -> Result<&'a [u8], BodyError> {
-        let length = self.word(what)?;
-        let Some((bytes, rest)) = self.0.split_at_checked(length) else {
-            let there = self.0.len();
-            let text = format!("{what} should have {length} bytes, and {there} are left");
-            return Err(BodyError::Layout(text));
-        };
-        self.0 = rest;
-        Ok(bytes)
+        let (length, there) = (self.word(what)?, self.0.len());
+        self.0.split_off(..length).ok_or_else(|| {
+            BodyError::Layout(format!("{what} should have {length} bytes, and {there} are left"))
+        })
     }
 
     /// A count, and so many parts, each of which is read with `read`. The table is allocated only if there are enough
