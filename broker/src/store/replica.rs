@@ -60,7 +60,17 @@ impl Store {
 
     /// Makes this broker the one that writes the log. All that the log holds is confirmed from now on.
     pub(crate) async fn begin_epoch(&self, number: i32) -> Result<LogState, StoreError> {
-        self.in_writer(move |writer| writer.begin_epoch(number)).await
+        let segment_start = self.in_writer(move |writer| writer.begin_epoch(number)).await?;
+        // A member that now cuts off a deletion rebuilds its queues, and may have removed all earlier segments. It
+        // copies these records before it joins the in-sync set.
+        let ends = self.reader.0.derived.queues().ends_before(segment_start);
+        for record in own::ends(&ends) {
+            match self.append_own(record)?.await {
+                Ok(_) | Err(StoreError::Full(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        self.log_state().await
     }
 
     /// Appends a piece of the master's log, which has these epochs. It is as durable as an acknowledged message then.
@@ -144,7 +154,8 @@ impl Writer {
         self.change_replica(|file| (file.confirmed, file.trusted_to) = (confirmed, end))
     }
 
-    fn begin_epoch(&mut self, number: i32) -> Result<LogState, StoreError> {
+    /// Returns the start of the segment that is being written.
+    fn begin_epoch(&mut self, number: i32) -> Result<u64, StoreError> {
         let mut epochs = self.log_state().epochs;
         // What the log held before it had any epoch belongs to the first one, so that slaves copy it.
         let start = if epochs.last().is_some() { self.end } else { 0 };
@@ -162,7 +173,7 @@ impl Writer {
         }
         self.role = WriterRole::Master;
         self.reader.confirm(|confirmed| *confirmed = Confirmed { epoch: number, offset: u64::MAX });
-        Ok(self.log_state())
+        Ok(self.segment.start)
     }
 
     fn copy(&mut self, piece: &Piece, epochs: Epochs) -> Result<(), StoreError> {

@@ -157,15 +157,20 @@ async fn a_former_master_loses_its_tail_and_nothing_else_wherever_the_power_is_c
 #[tokio::test]
 async fn an_expired_queue_keeps_its_end_when_its_next_message_and_a_deletion_are_cut() {
     let store = master_of(&SimDisk::default(), MASTER, 1).await;
-    send(&store, [0; 5].into_iter().chain([1; 50])).await;
-    let common = store.stand_by().await.unwrap();
+    send(&store, [0, 3].repeat(5).into_iter().chain([1; 50])).await;
+    let common = MasterLog::of(&store).await;
+    let successor = common.slave_on(&SimDisk::default(), SLAVE).await;
     assert!(clean_later(&store).expired > 0);
     store.begin_epoch(2).await.unwrap();
     send(&store, [0]).await;
     store.delete_topic("Topic1").unwrap().await.unwrap();
     store.stand_by().await.unwrap();
-    store.truncate(common.end, &common.epochs).await.unwrap();
+    store.truncate(common.state.end, &common.state.epochs).await.unwrap();
     assert_eq!(store.reader().stored_bounds("Topic0", 0).max_offset, 5);
+    // Only the next master knows the end of the deleted topic's expired queue.
+    successor.begin_epoch(3).await.unwrap();
+    MasterLog::of(&successor).await.copy_to(&store, &mut 0).await.unwrap();
+    assert_eq!(store.reader().stored_bounds("Topic1", 0).max_offset, 5);
 }
 
 /// The slave may have what its master has not synced, or lack what it has. Either of them may be elected afterwards.
