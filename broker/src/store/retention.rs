@@ -12,13 +12,17 @@ use serde::{Deserialize, Serialize};
 
 use super::checkpointer::{self, Task};
 use super::derived::{Derived, queue_directory};
+use super::disk::Space;
 use super::flush::SyncProgress;
 use super::queues::ENTRY_BYTES;
-use super::{LOG_DIRECTORY, Store, StoreError, own, segment};
+use super::{IoContext, LOG_DIRECTORY, Store, StoreError, own, segment};
 use crate::durable;
 
 /// The most segments that are removed in one pass because the disk is full. Source: RocketMQ `deleteFilesBatchMax`.
 const FORCED_MAX: usize = 10;
+/// Holds one file, which reserves room for the checkpoint that must be written before a segment is removed.
+const RESERVE_DIRECTORY: &str = "reserve";
+const RESERVE_MAX_BYTES: u64 = 16 * 1024 * 1024;
 
 /// When messages are removed, and when new ones are refused.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -113,7 +117,18 @@ impl Store {
             let Cleaned { expired, forced, .. } = cleaned;
             tracing::info!(expired, forced, used, "removed the oldest segments");
         }
+        self.reserve_room().unwrap_or_else(|error| tracing::warn!(%error, "no room is reserved"));
         Ok(cleaned)
+    }
+
+    fn reserve_room(&self) -> io::Result<()> {
+        let disk = &self.reader.0.derived.files.disk;
+        // The reserve is smaller than a segment, so that it does not make room for one by itself.
+        let bytes = RESERVE_MAX_BYTES.min(self.options.segment_bytes / 2);
+        if disk.list(RESERVE_DIRECTORY)? != [(0, bytes)] {
+            disk.create(RESERVE_DIRECTORY, 0, Space::Reserved(bytes))?;
+        }
+        Ok(())
     }
 
     /// Notes which segments are full, so that their age begins now at the latest; see [`Self::clean`]. This blocks the
@@ -148,17 +163,26 @@ impl Store {
 
     /// Removes the segments before a log offset, at which a segment must begin.
     fn drop_before(&self, log_offset: u64) -> Result<(), StoreError> {
-        // The log has to keep the next offsets of queues whose messages are all removed.
+        let had_room = self.append_ends(log_offset)?;
+        self.reader.0.derived.files.remove(RESERVE_DIRECTORY, 0).context("free the reserve")?;
+        let task = Task::Run(Box::new(move |checkpointer| checkpointer.drop_before(log_offset)));
+        checkpointer::ask(&self.checkpointer, task)?;
+        // Until the log has room for the ends, only the checkpoint keeps them.
+        if had_room { Ok(()) } else { self.append_ends(log_offset).map(drop) }
+    }
+
+    /// Appends the next offsets of queues whose messages all lie before a log offset. Returns false if the disk is full.
+    fn append_ends(&self, log_offset: u64) -> Result<bool, StoreError> {
         let ends = self.reader.0.derived.queues().ends_before(log_offset);
         for record in own::ends(&ends) {
             match self.append_own(record)?.0.blocking_recv()? {
                 // A slave gets these records from its master.
                 Ok(_) | Err(StoreError::NotMaster) => {}
+                Err(StoreError::Full(_)) => return Ok(false),
                 Err(error) => return Err(error),
             }
         }
-        let task = Task::Run(Box::new(move |checkpointer| checkpointer.drop_before(log_offset)));
-        checkpointer::ask(&self.checkpointer, task)
+        Ok(true)
     }
 }
 

@@ -75,8 +75,11 @@ async fn a_queue_whose_messages_have_all_gone_goes_on_where_it_was() {
         assert_eq!(none.status, Status::NoneYet);
     };
     check(&store);
-    // Twice, so that the record of its end would have gone itself.
+    // Twice, so that the record of its end would have gone itself. This time the disk is completely full.
     send(&store, only_the_other_topic).await;
+    store.checkpoint().unwrap();
+    send(&store, [1]).await;
+    disk.state().room_bytes = Some(0);
     clean_later(&store);
     check(&store);
     store.close();

@@ -186,6 +186,7 @@ impl Disk for SimDisk {
         state.step()?;
         if let Some(inode) = state.names.remove(&name) {
             state.being_removed.insert(name.clone(), inode);
+            state.room_bytes = state.room_bytes.map(|room| room + state.inodes[inode].cached.len());
         }
         state.step()?;
         state.being_removed.remove(&name);
