@@ -249,10 +249,18 @@ impl Service {
                 (next_due, reached) = (Some(due), message.queue_offset);
                 break;
             }
-            stored.push((message.queue_offset, self.redeliver(message)));
+            let offset = message.queue_offset;
+            match self.redeliver(message) {
+                // The next pass begins with this message, so a later one that is stored now would come twice.
+                Err(_) if !stored.is_empty() => {
+                    (next_due, reached) = (Some(due), offset);
+                    break;
+                }
+                outcome => stored.push((offset, outcome?)),
+            }
         }
-        for (offset, outcome) in stored {
-            if let Some(storing) = outcome? {
+        for (offset, storing) in stored {
+            if let Some(storing) = storing {
                 storing.without_time_limit().wait().await?;
             }
             *next = offset + 1;
@@ -276,8 +284,10 @@ impl Service {
             return Ok(None);
         }
         message.store_host = self.store_host;
-        self.metrics.stored(&message.topic, 1, message.body.len());
-        Ok(Some(self.storing(|store| store.append(vec![message]))?))
+        let (topic, bytes) = (message.topic.clone(), message.body.len());
+        let storing = self.storing(|store| store.append(vec![message]))?;
+        self.metrics.stored(&topic, 1, bytes);
+        Ok(Some(storing))
     }
 
     pub(crate) async fn write_progress(&self, progress: &DeliveryProgress) {

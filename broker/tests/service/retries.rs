@@ -5,7 +5,7 @@ use std::path::Path;
 use signpost_remoting::message::{StoredMessage, properties};
 use signpost_testkit::requests::send;
 
-use crate::support::{Peer, Stage, header_with, text};
+use crate::support::{Peer, Stage, header_with, soon, text};
 
 /// Short delays: those of the levels 1 and 2, then those of the first two retries.
 const SHORT: &str = "--delay-levels=100ms,400ms,20ms,20ms";
@@ -64,6 +64,22 @@ async fn delayed_messages_come_after_a_start_with_fewer_levels_or_a_shorter_log(
     let consumer = stage.consumer(&["T"]).await;
     assert_eq!(consumer.first("T", 0, 0).await.body, "its level has gone");
     assert_eq!(consumer.first("T", 1, 0).await.body, "at offset 0");
+}
+
+#[tokio::test]
+async fn delayed_messages_come_once_near_the_pending_limit_and_are_synced_before_their_progress() {
+    let (stage, large) = (Stage::start(&["--delay-levels=1h"]).await, "x".repeat(15_000));
+    for body in [&*large; 6].into_iter().chain(["fits when the sixth does not"]) {
+        stage.producer().store_delayed("T", 0, "1", body).await;
+    }
+    let no_syncs = ["--flush=async", "--flush-interval=1h", "--checkpoint-interval=1h"];
+    let options = [&no_syncs[..], &["--delay-levels=1ms", "--pending-max=80KiB"]].concat();
+    let stage = stage.restart(&options).await;
+    let progress = || std::fs::read_to_string(stage.directory.path().join("delayOffset.json"));
+    soon("all are delivered", async || progress().unwrap().contains(r#""1": 7"#)).await;
+    let consumer = stage.consumer(&["T"]).await;
+    assert_eq!(consumer.pull("T", 0, 0).await.max, 7);
+    assert!(consumer.show(28, &[]).await.contains(r#""remainHowManyDataToFlush":"0 B""#));
 }
 
 async fn send_back(consumer: &Peer, message: &StoredMessage, more: &[(&str, &str)]) {
