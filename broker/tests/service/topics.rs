@@ -44,13 +44,23 @@ async fn a_deleted_topic_stays_deleted_and_one_made_anew_begins_empty() {
 }
 
 #[tokio::test]
-async fn a_deletion_is_finished_though_its_caller_leaves_and_the_broker_stops() {
+async fn changes_are_finished_though_their_caller_leaves_and_the_broker_stops() {
     let stage = Stage::with_messages("T", 0, &["old"]).await;
-    let (topic, mut frame) = ([("topic", "T")], bytes::BytesMut::new());
-    FrameCodec::default().encode_into(&command(215, &topic), &mut frame).unwrap();
-    // The broker runs on this thread, so the connection is closed before it reads the request.
-    std::net::TcpStream::connect(stage.broker.addr()).unwrap().write_all(&frame).unwrap();
-    soon("it has begun", async || stage.client("c").call(351, &topic).await.code != 0).await;
+    let topic = |name| command(351, &[("topic", name)]);
+    let group = |name| command(352, &[("group", name)]);
+    for (change, question, exists) in [
+        (command(17, &topic_fields("U", "1", "6")), topic("U"), true),
+        (command(200, &[]).with_body(r#"{"groupName":"g"}"#), group("g"), true),
+        (command(207, &[("groupName", "g")]), group("g"), false),
+        (command(215, &[("topic", "T")]), topic("T"), false),
+    ] {
+        let (tool, mut frames) = (stage.client("c"), bytes::BytesMut::new());
+        FrameCodec::default().encode_into(&change, &mut frames).unwrap();
+        // An empty frame ends the connection before the first step of the change.
+        frames.extend([0; 4]);
+        std::net::TcpStream::connect(stage.broker.addr()).unwrap().write_all(&frames).unwrap();
+        soon("it has begun", async || (tool.ask(question.clone()).await.code == 0) == exists).await;
+    }
     until_created_anew(&stage.restart(&[]).await).await;
 }
 
