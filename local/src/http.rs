@@ -226,15 +226,12 @@ impl Caller {
             Err(why) => return Reply::NotSent(why),
         };
         let connection = timeout(CONNECT_TIMEOUT, self.connection(&address)).await;
-        let mut sender = match connection.unwrap_or_else(|_| Err("no connection in time".into())) {
+        let sender = match connection.unwrap_or_else(|_| Err("no connection in time".into())) {
             Ok(sender) => sender,
             Err(why) => return Reply::NotSent(why),
         };
-        match timeout(deadline + DEADLINE_GRACE, exchange(&mut sender, built)).await {
-            Ok(Ok(answer)) => {
-                self.open.insert(address, sender);
-                Reply::Answered(answer)
-            }
+        match timeout(deadline + DEADLINE_GRACE, self.exchange(&address, sender, built)).await {
+            Ok(Ok(answer)) => Reply::Answered(answer),
             Ok(Err(why)) => Reply::Lost(why),
             Err(_elapsed) => Reply::Lost("no answer in time".into()),
         }
@@ -266,16 +263,12 @@ impl Caller {
         let address = address.to_string();
         let exchanges = async {
             loop {
-                let is_new = !self.open.contains_key(&address);
-                let mut sender = self.connection(&address).await?;
+                let is_kept = self.open.contains_key(&address);
+                let sender = self.connection(&address).await?;
                 let built = request.build(&address, None, self.dialer.token.as_ref())?;
-                match exchange(&mut sender, built).await {
-                    Ok(answer) => {
-                        self.open.insert(address.clone(), sender);
-                        return Ok(answer);
-                    }
-                    Err(why) if is_new => return Err(why),
-                    Err(_closed_meanwhile) => {}
+                match self.exchange(&address, sender, built).await {
+                    Err(_closed_meanwhile) if is_kept => {}
+                    ended => return ended,
                 }
             }
         };
@@ -297,17 +290,21 @@ impl Caller {
         tokio::spawn(connection);
         Ok(sender)
     }
-}
 
-async fn exchange(
-    sender: &mut SendRequest<Full<Bytes>>,
-    request: hyper::Request<Full<Bytes>>,
-) -> Result<Answer, String> {
-    let response = sender.send_request(request).await.map_err(|error| error.to_string())?;
-    let (head, body) = response.into_parts();
-    let body = Limited::new(body, BODY_BYTES_MAX).collect().await;
-    let body = body.map_err(|error| error.to_string())?.to_bytes();
-    Ok(Answer { status: head.status.as_u16(), headers: head.headers, body })
+    /// Makes a request, and keeps the connection if it is answered.
+    async fn exchange(
+        &mut self,
+        address: &str,
+        mut sender: SendRequest<Full<Bytes>>,
+        request: hyper::Request<Full<Bytes>>,
+    ) -> Result<Answer, String> {
+        let response = sender.send_request(request).await.map_err(|error| error.to_string())?;
+        let (head, body) = response.into_parts();
+        let body = Limited::new(body, BODY_BYTES_MAX).collect().await;
+        let body = body.map_err(|error| error.to_string())?.to_bytes();
+        self.open.insert(address.to_owned(), sender);
+        Ok(Answer { status: head.status.as_u16(), headers: head.headers, body })
+    }
 }
 
 #[cfg(test)]

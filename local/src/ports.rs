@@ -49,8 +49,7 @@ impl Ports {
         create_dir_all(&dir)?;
         // Runs that start together do not all try the same blocks.
         let start = u16::try_from(std::process::id() % u32::from(BLOCKS)).unwrap_or(0);
-        for turn in 0..BLOCKS {
-            let block = (start + turn) % BLOCKS;
+        for block in (start..BLOCKS).chain(0..start) {
             let path = dir.join(block.to_string());
             let lock = OpenOptions::new().create(true).append(true).open(&path)?;
             if flock(&lock, FlockOperation::NonBlockingLockExclusive).is_ok() {

@@ -6,14 +6,12 @@ use std::time::Instant;
 use futures_util::{StreamExt as _, stream};
 use signpost_raft::planted::Bug;
 
-use crate::programs::Programs;
+use crate::programs::{Ended, Programs};
 
 /// As many tests at once: the machine's processors are few, and some tests have times to keep.
 const AT_ONCE: usize = 2;
 /// Some bugs show only when a race ends in a certain way: a test is tried so often before it has missed one.
 const TRIES: usize = 4;
-/// The end of what a run said, when it was not what it should be.
-const TOLD_BYTES: usize = 6_000;
 
 #[derive(Debug, Clone, Copy)]
 struct Test {
@@ -109,12 +107,12 @@ async fn each_planted_bug_makes_a_test_fail_that_passes_without_it() {
 
     let (mut rows, mut wrong) = (BTreeMap::new(), Vec::new());
     // The simulation goes through its own list, and tells of each which seed found it.
-    let said = programs.run("simulation", &["planted"], None).await.said;
+    let Ended { said, tail, .. } = programs.run("simulation", &["planted"], None).await;
     for name in Bug::ALL.into_iter().filter(|bug| by(*bug).is_none()).map(Bug::name) {
         let told = format!("{name} found by seed ");
         match said.lines().find_map(|line| line.strip_prefix(&told)?.split_once(" says ")) {
             Some((found, _)) => drop(rows.insert(name, format!("simulation: seed {found} |"))),
-            None => wrong.push(format!("{name}: no seed found it\n{}", end_of(&said))),
+            None => wrong.push(format!("{name}: no seed found it\n{tail}")),
         }
     }
     let runs = stream::iter(planted().chain(without.into_values()));
@@ -147,13 +145,7 @@ async fn run(programs: &Programs, test: Test, bug: Option<Bug>) -> Result<String
             Some(_) if !ended.said.contains(says) => "it failed, but did not say what it should",
             _ => return Ok(format!("{of}: `{name}` | {:.0?}", ended.took)),
         };
-        wrong = format!("{test:?} with {bug:?}: {why}\n{}", end_of(&ended.said));
+        wrong = format!("{test:?} with {bug:?}: {why}\n{}", ended.tail);
     }
     Err(wrong)
-}
-
-fn end_of(said: &str) -> String {
-    let from = said.len().saturating_sub(TOLD_BYTES);
-    let from = (from..=said.len()).find(|at| said.is_char_boundary(*at)).unwrap_or(0);
-    said[from..].to_owned()
 }

@@ -96,15 +96,15 @@ async fn watch(
     let cluster = Cluster::start(Settings { planted, ..Settings::default() }).await;
     let seen = Arc::new(Seen::default());
     let patient = Options { call_timeout: Duration::from_secs(20), ..Options::default() };
-    let (client, written) = (cluster.client_with(patient), Arc::clone(&seen));
-    let writer =
-        Load::start(1, move |_, turn| write(client.clone(), turn + 1, Arc::clone(&written)));
+    let tools = (cluster.client_with(patient), Arc::clone(&seen));
+    let writer = Load::with(tools, 1, |(client, seen), _, turn| write(client, turn + 1, seen));
     writer.until_more(1).await;
-    follow(&cluster, SLOW).await;
-    let replicas = cluster.http_servers();
-    let (slow, read) = (cluster.http(SLOW), Arc::clone(&seen));
-    let readers = Load::start(READERS, move |reader, _| {
-        let (replica, seen) = (replicas[reader as usize % replicas.len()], Arc::clone(&read));
+    // A leader's reads wait for nobody's applies but its own, so its slowness would show nothing.
+    let admin = async || cluster.admin(cluster.leader().await.0);
+    until("another one leads", async || admin().await.transfer_leadership(1).await).await;
+    let (slow, replicas) = (cluster.http(SLOW), cluster.http_servers());
+    let readers = Load::with(Arc::clone(&seen), READERS, move |seen, reader, _| {
+        let replica = replicas[reader as usize % replicas.len()];
         async move {
             let answered_by = if replica == slow { &seen.by_slow } else { &seen.by_others };
             if !seen.read(replica, answered_by).await {
@@ -132,20 +132,6 @@ async fn watch(
     writer.stop().await;
     eprintln!("{seen:?}");
     seen
-}
-
-/// Waits until this replica follows, and makes another one lead if need be: a leader's reads wait for nobody's
-/// applies but its own, so its slowness would show nothing.
-async fn follow(cluster: &Cluster, id: u64) {
-    let other = cluster.others(id)[0];
-    until("another leader", || async {
-        let (leader, _) = cluster.leader().await;
-        if leader != id {
-            return Ok(());
-        }
-        Err(cluster.admin(id).transfer_leadership(other).await.map(|_| ()))
-    })
-    .await;
 }
 
 /// Changes the route: its numbers of queues tell which write it was.

@@ -22,6 +22,8 @@ pub(crate) struct Programs(BTreeMap<String, (PathBuf, PathBuf)>);
 pub(crate) struct Ended {
     pub(crate) passed: bool,
     pub(crate) said: String,
+    /// The end of what it said.
+    pub(crate) tail: String,
     pub(crate) took: Duration,
 }
 
@@ -36,11 +38,9 @@ impl Programs {
         command.args(["--no-run", "--message-format", "json"]);
         // Cargo has set these for this test. The build script of `ring` watches them, so everything that uses TLS would
         // be compiled again.
-        let is_of_test = |name: &str| {
-            ["CARGO_PKG_", "CARGO_MANIFEST_", "OUT_DIR"].iter().any(|start| name.starts_with(start))
-        };
+        let of_test = ["CARGO_PKG_", "CARGO_MANIFEST_", "OUT_DIR"];
         for (name, _) in std::env::vars_os() {
-            if name.to_str().is_some_and(is_of_test) {
+            if of_test.iter().any(|start| name.to_string_lossy().starts_with(start)) {
                 command.env_remove(name);
             }
         }
@@ -73,6 +73,6 @@ impl Programs {
         command.env_remove(PLANTED).envs(bug.map(|bug| (PLANTED, bug.name())));
         let mut process = Process::start(target, command, log.path()).expect("it starts");
         let passed = timeout(PATIENCE, process.wait()).await.is_ok_and(|status| status.success());
-        Ended { passed, said: process.log(), took: begun.elapsed() }
+        Ended { passed, said: process.log(), tail: process.log_tail(), took: begun.elapsed() }
     }
 }

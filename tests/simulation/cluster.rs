@@ -74,7 +74,9 @@ impl Cluster {
     /// Kills a replica; its disk keeps what was synchronised, and what `loss` leaves of the rest.
     pub(crate) fn crash(&self, world: &mut World, id: NodeId, death: Death, loss: Loss) {
         world.kill(id, death);
-        self.nodes[&id].crash_disk(loss);
+        let mut disk = lock(&self.nodes[&id].disk);
+        *disk = disk.crash(loss);
+        disk.set_sync_latency(Some(self.nodes[&id].sync_latency.clone()));
     }
 
     /// Starts a replica, unless it runs, or never comes back.
@@ -154,13 +156,9 @@ impl Cluster {
     }
 
     /// Everything that each replica has applied, in all its lives.
-    pub(crate) fn journals(&self) -> Result<BTreeMap<NodeId, Vec<JournalRecord>>, String> {
+    pub(crate) fn journals(&self) -> BTreeMap<NodeId, Vec<JournalRecord>> {
         // A replica that died before it had data has none.
         let nodes = self.nodes.iter().filter(|(_, node)| node.journal.exists());
-        let read = |(id, node): (&NodeId, &Arc<Node>)| match read_journal(&node.journal) {
-            Ok(records) => Ok((*id, records)),
-            Err(error) => Err(format!("the journal of replica {id}: {error}")),
-        };
-        nodes.map(read).collect()
+        nodes.map(|(id, node)| (*id, read_journal(&node.journal).expect("a journal"))).collect()
     }
 }

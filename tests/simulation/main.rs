@@ -157,8 +157,7 @@ fn seeds() -> Result<(), String> {
     world::proof::all();
     let is_chosen = [SEEDS, access::CHOICE].iter().any(|name| std::env::var(name).is_ok());
     let usual = !is_chosen && needs::is_long();
-    let seeds: Vec<u64> = range().collect();
-    let mut reports = each_in_its_process(&seeds, &[], |report| {
+    let reports = each_in_its_process(range(), &[], |report| {
         println!("{report}");
         true
     });
@@ -167,11 +166,7 @@ fn seeds() -> Result<(), String> {
     let mut wrong: Vec<String> = reports.iter().filter_map(fault_of).collect();
     if usual {
         wrong.extend(total.shortfalls(&LEAST_OF_ALL).iter().map(ToString::to_string));
-        let first = reports.swap_remove(0);
-        let again = each_in_its_process(&[first.seed], &[], |_| true);
-        if again.iter().any(|again| again.fingerprint != first.fingerprint) {
-            wrong.push(format!("seed {} took another course the second time", first.seed));
-        }
+        wrong.extend(repeat(&reports[0]).err());
     }
     if wrong.is_empty() { Ok(()) } else { Err(wrong.join("\n")) }
 }
@@ -201,13 +196,12 @@ fn planted() -> Result<(), String> {
         (Bug::ElectsOutOfSync, &["groups"][..]),
     ];
     for (bug, checkers) in bugs {
-        let seeds: Vec<u64> = (1..=200).collect();
         let counts = |found: &&Violation| checkers.contains(&found.check.as_str());
         let by_checker = |report: &Report| report.violations.iter().find(counts).cloned();
         // With access control other seeds would find it, and perhaps later.
         let environment = [("SIGNPOST_PLANTED", bug.name()), (access::CHOICE, "open")];
         let reports =
-            each_in_its_process(&seeds, &environment, |report| by_checker(report).is_none());
+            each_in_its_process(1..201, &environment, |report| by_checker(report).is_none());
         let found = reports.iter().find_map(|report| Some((report.seed, by_checker(report)?)));
         let Some((seed, Violation { check, text })) = found else {
             return Err(format!("{} was not found in {} seeds", bug.name(), reports.len()));
@@ -217,15 +211,16 @@ fn planted() -> Result<(), String> {
     Ok(())
 }
 
-/// Runs seeds twice and compares all that their clients saw, with its times.
+/// Runs up to ten seeds twice.
 fn repeats() -> Result<(), String> {
-    let seeds: Vec<u64> = range().take(10).collect();
-    let once = || each_in_its_process(&seeds, &[], |_| true);
-    let (first, second) = (once(), once());
-    let pairs = first.iter().zip(&second);
-    let same = pairs.filter(|(one, other)| one.fingerprint == other.fingerprint).count();
-    println!("{same} of {} seeds repeated exactly", seeds.len());
-    if same == seeds.len() { Ok(()) } else { Err("the others took another course".into()) }
+    let Range { start, end } = range();
+    each_in_its_process(start..end.min(start + 10), &[], |_| true).iter().try_for_each(repeat)
+}
+
+/// Runs a seed again, and compares all that its clients saw, with its times.
+fn repeat(&Report { seed, ref fingerprint, .. }: &Report) -> Result<(), String> {
+    let same = each_in_its_process(seed..seed + 1, &[], |_| true)[0].fingerprint == *fingerprint;
+    if same { Ok(()) } else { Err(format!("seed {seed} took another course the second time")) }
 }
 
 fn range() -> Range<u64> {

@@ -13,7 +13,7 @@ use signpost_namesrv::http::{self, AdminToken, ServeLimits};
 use signpost_namesrv::node::Assembly;
 use signpost_namesrv::service::NameService;
 use signpost_raft::config::Config;
-use signpost_raft::disk::simulated::{Loss, SimulatedDisk};
+use signpost_raft::disk::simulated::SimulatedDisk;
 use signpost_raft::machine::NodeId;
 use signpost_raft::replica::Replica;
 use signpost_testkit::lock;
@@ -79,13 +79,6 @@ impl Node {
 
     pub(crate) fn service(&self) -> Option<Arc<NameService>> {
         lock(&self.service).upgrade()
-    }
-
-    pub(crate) fn crash_disk(&self, loss: Loss) {
-        let mut disk = lock(&self.disk);
-        let found = disk.crash(loss);
-        found.set_sync_latency(Some(self.sync_latency.clone()));
-        *disk = found;
     }
 
     /// One life of the replica's process. Ends when it is asked to, or when the replica cannot go on.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use hyper::Method;
 use serde_json::{Value, json};
-use signpost_local::http::{Answer, Caller, Request};
+use signpost_local::http::{Answer, Caller, Request, read_status};
 use signpost_raft::machine::NodeId;
 use tokio::time::sleep;
 
@@ -42,13 +42,9 @@ pub(crate) async fn replace(clients: Shared, old: NodeId, new: NodeId) {
     loop {
         for (replica, _) in (clients.settings.http)() {
             let status = ask(&mut caller, replica, Request::get("/v1/cluster")).await;
-            let status = status.map(|answer| answer.json()).unwrap_or_default();
-            let known = status["members"].as_array().filter(|members| !members.is_empty());
-            let Some(members) = known else { continue };
-            let role = |id: NodeId| {
-                let member = members.iter().find(|member| member["id"] == id)?;
-                member["role"].as_str()
-            };
+            let members = status.and_then(|answer| Some(read_status(&answer).ok()?.members));
+            let Some(members) = members.filter(|members| !members.is_empty()) else { continue };
+            let role = |id| members.iter().find(|member| member.id == id).map(|one| &*one.role);
             let step = match (role(new), role(old)) {
                 (None, _) => {
                     let body = json!({ "id": new, "peer": peer_address(new) });

@@ -1,9 +1,9 @@
 //! What has happened in a seed and what it found, and running seeds each in a process of its own.
 
 use std::fmt;
+use std::ops::Range;
 use std::process::Command;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
 use serde::{Deserialize, Serialize};
 use signpost_chaos::checks::Evidence;
@@ -12,6 +12,7 @@ use signpost_chaos::checks::findings::Violation;
 use signpost_chaos::history::{Call, Operation, Outcome};
 use signpost_chaos::verdict::Counters;
 use signpost_namesrv::routes::command::{RouteCommand, RouteOutcome};
+use signpost_testkit::lock;
 
 /// The seed that a process runs.
 pub(crate) const SEED: &str = "SIGNPOST_SEED";
@@ -20,20 +21,13 @@ pub(crate) const SEED: &str = "SIGNPOST_SEED";
 pub(crate) const MARK: &str = "simulation-report: ";
 
 /// The result of one seed.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Report {
     pub(crate) seed: u64,
     pub(crate) counters: Counters,
     pub(crate) violations: Vec<Violation>,
     /// A hash of the whole history.
     pub(crate) fingerprint: String,
-}
-
-impl Report {
-    pub(crate) fn failed(seed: u64, check: &str, why: String) -> Report {
-        let (counters, fingerprint) = Default::default();
-        Report { seed, counters, violations: vec![Violation::new(check, why)], fingerprint }
-    }
 }
 
 impl fmt::Display for Report {
@@ -57,22 +51,25 @@ impl fmt::Display for Report {
 /// Runs seeds, each in its own process, as many at once as there are processors. `told` is called with
 /// each as it ends; `false` from it ends the rest.
 pub(crate) fn each_in_its_process(
-    seeds: &[u64],
+    seeds: Range<u64>,
     environment: &[(&str, &str)],
     told: impl Fn(&Report) -> bool + Sync,
 ) -> Vec<Report> {
     let at_once = std::thread::available_parallelism().map_or(1, usize::from);
-    let (next, reports) = (AtomicUsize::new(0), Mutex::new(Vec::new()));
+    let (left, reports) = (Mutex::new(seeds), Mutex::new(Vec::new()));
+    let next = || lock(&left).next();
     std::thread::scope(|scope| {
-        for _ in 0..at_once.min(seeds.len()) {
+        for _ in 0..at_once {
             scope.spawn(|| {
-                while let Some(seed) = seeds.get(next.fetch_add(1, Ordering::Relaxed)) {
-                    let report = in_its_process(*seed, environment)
-                        .unwrap_or_else(|why| Report::failed(*seed, "process", why));
+                while let Some(seed) = next() {
+                    let report = in_its_process(seed, environment).unwrap_or_else(|why| {
+                        let violations = vec![Violation::new("process", why)];
+                        Report { seed, violations, ..Report::default() }
+                    });
                     if !told(&report) {
-                        next.store(seeds.len(), Ordering::Relaxed);
+                        *lock(&left) = 0..0;
                     }
-                    reports.lock().expect("no reader panics").push(report);
+                    lock(&reports).push(report);
                 }
             });
         }

@@ -70,10 +70,9 @@ const LAST_CALLS: Duration = Duration::from_secs(3);
 pub(crate) fn run(seed: u64) -> Report {
     let mut running = Running::start(seed);
     let stopped = running.drive().err();
+    running.wrong.extend(stopped);
     let mut report = running.judge();
-    report.violations.extend(stopped.map(|why| Violation::new("run", why)));
-    let complaints = logs::complaints();
-    report.violations.extend(complaints.into_iter().map(|line| Violation::new("logs", line)));
+    report.violations.extend(logs::complaints().iter().map(|line| Violation::new("logs", line)));
     report
 }
 
@@ -247,13 +246,9 @@ impl Running {
 
     fn judge(self) -> Report {
         let Targets { cluster, clients, mut counters, .. } = self.targets;
-        let journals = match cluster.journals() {
-            Ok(journals) => journals,
-            Err(why) => return Report::failed(self.seed, "run", why),
-        };
         let evidence = Evidence {
             operations: clients.settings.recorder.take().0,
-            journals,
+            journals: cluster.journals(),
             convergences: self.convergences,
             lifetimes: lock(&clients.settings.recorder.lifetimes).clone(),
             clocks_quick_percent: CLOCKS_QUICK_PERCENT,

@@ -129,8 +129,7 @@ pub(crate) struct Client {
 impl Client {
     /// Works until this virtual time.
     pub(crate) async fn work(mut self, until: Duration) {
-        let (names, ClientSettings { http, recorder, .. }) =
-            (names(), self.session.settings.clone());
+        let ClientSettings { http, recorder, .. } = self.session.settings.clone();
         let (mut replica, mut silent_until) = ((1, http_address(1)), Duration::ZERO);
         while recorder.now() < until {
             if self.session.random.percent(60) {
@@ -142,7 +141,7 @@ impl Client {
                     silent_until = now + SILENCE;
                     self.silences.fetch_add(1, Ordering::Relaxed);
                 }
-                let mut call = self.session.choose(&MIX, &names, now < silent_until);
+                let mut call = self.session.choose(&MIX, &names(), now < silent_until);
                 if let Call::Write(RouteCommand::Register(register)) = &mut call {
                     self.enlarge_at_times(register);
                 }

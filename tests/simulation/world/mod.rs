@@ -115,16 +115,16 @@ impl World {
 
     /// Stops a host, as SIGSTOP does.
     pub(crate) fn freeze(&mut self, id: HostId) {
-        self.net.freeze(id);
-        self.hosts.entry(id).and_modify(|host| host.frozen = true);
+        self.net.state().host(id).frozen = true;
     }
 
     /// Lets it go on.
     pub(crate) fn thaw(&mut self, id: HostId) {
         let timers_first = self.random.percent(50);
-        let woken = self.net.thaw(id);
+        let mut state = self.net.state();
+        state.host(id).frozen = false;
         if let Some(host) = self.hosts.get_mut(&id) {
-            (host.frozen, host.woken, host.timers_first) = (false, woken, timers_first);
+            (host.woken, host.timers_first) = (state.host(id).asleep.split_off(0), timers_first);
         }
     }
 
@@ -145,7 +145,8 @@ impl World {
         let mut ended = Vec::new();
         for (id, host) in &mut self.hosts {
             RUNNING.store(*id, Ordering::Relaxed);
-            ended.extend(host.run(self.tick).map(|how| (*id, how)));
+            let frozen = self.net.state().host(*id).frozen;
+            ended.extend(host.run(self.tick, frozen).map(|how| (*id, how)));
             RUNNING.store(0, Ordering::Relaxed);
         }
         for (id, _) in &ended {
@@ -173,7 +174,6 @@ pub(crate) const USUAL_RATE: u64 = 1000;
 /// A process, from its start to its end.
 struct Process {
     runtime: Runtime,
-    frozen: bool,
     rate_permille: u64,
     began: Instant,
     program: Pin<Box<dyn Future<Output = Ended>>>,
@@ -193,7 +193,6 @@ impl Process {
         Process {
             began: runtime.block_on(async { Instant::now() }),
             runtime,
-            frozen: false,
             rate_permille: USUAL_RATE,
             program: Box::pin(program),
             clock_us: 0,
@@ -205,11 +204,11 @@ impl Process {
 
     /// Moves the clock on by what a tick of the world is here, and runs until then. Returns how the
     /// program ended, if it did.
-    fn run(&mut self, tick: Duration) -> Option<Ended> {
+    fn run(&mut self, tick: Duration, frozen: bool) -> Option<Ended> {
         self.clock_us += tick.as_micros() as u64 * self.rate_permille / 1000;
         let until_ms = self.clock_us / 1000;
         let behind_ms = until_ms - self.ran_ms;
-        if self.frozen || behind_ms == 0 {
+        if frozen || behind_ms == 0 {
             return None;
         }
         if !self.timers_first {

@@ -84,9 +84,11 @@ pub(super) struct HostState {
     /// Grows with each process.
     pub(super) life: u64,
     powered: bool,
-    frozen: bool,
+    pub(super) frozen: bool,
     /// Whom messages would have woken.
-    asleep: Vec<Waker>,
+    pub(super) asleep: Vec<Waker>,
+    /// By the ports on which it listens.
+    pub(super) backlogs: BTreeMap<u16, Backlog>,
 }
 
 /// Streams that nobody has accepted yet. A backlog ends with its process.
@@ -106,11 +108,10 @@ pub(super) struct NetworkState {
     now: Duration,
     random: Random,
     latency: Latency,
-    pub(super) hosts: BTreeMap<HostId, HostState>,
+    hosts: BTreeMap<HostId, HostState>,
     pub(super) names: BTreeMap<String, HostId>,
     links: BTreeMap<(HostId, HostId), Link>,
     stalled: BTreeSet<PipeId>,
-    pub(super) backlogs: BTreeMap<(HostId, u16), Backlog>,
     pub(super) pipes: BTreeMap<PipeId, Pipe>,
     due: BTreeMap<(Duration, u64), Due>,
     numbers: u64,
@@ -130,23 +131,26 @@ impl NetworkState {
         self.numbers
     }
 
-    /// Begins another life of a host. The streams of the former one are ignored from now on.
-    fn next_life(&mut self, id: HostId) -> Vec<Waker> {
-        let Some(host) = self.hosts.get_mut(&id) else { return Vec::new() };
-        host.life += 1;
-        host.frozen = false;
-        std::mem::take(&mut host.asleep)
+    pub(super) fn host(&mut self, id: HostId) -> &mut HostState {
+        self.hosts.entry(id).or_default()
     }
 
-    fn take_backlogs(&mut self, id: HostId) -> Vec<Backlog> {
-        let ports = self.backlogs.keys().filter(|(host, _)| *host == id).copied();
-        let ports: Vec<(HostId, u16)> = ports.collect();
-        ports.iter().filter_map(|port| self.backlogs.remove(port)).collect()
+    /// Begins another life of a host. The streams of the former one are ignored from now on. Returns what is left of
+    /// that, to be dropped when nobody holds this state.
+    fn next_life(&mut self, id: HostId) -> HostState {
+        let HostState { life, powered, .. } = *self.host(id);
+        let next = HostState { life: life + 1, powered, ..HostState::default() };
+        std::mem::replace(self.host(id), next)
     }
 
     fn link(&mut self, from: HostId, to: HostId) -> &mut Link {
         let usual = Link { latency_us: self.latency, loss_percent: 0, cut: false, refuses: false };
         self.links.entry((from, to)).or_insert(usual)
+    }
+
+    fn pipes_over(&self, links: &[(HostId, HostId)]) -> Vec<PipeId> {
+        let pipes = self.pipes.iter().filter(|(_, pipe)| links.contains(&(pipe.from, pipe.to)));
+        pipes.map(|(number, _)| *number).collect()
     }
 
     fn schedule(&mut self, at: Duration, due: Due) {
@@ -155,11 +159,9 @@ impl NetworkState {
     }
 
     pub(super) fn wake(&mut self, host: HostId, waker: Option<Waker>) {
-        let Some(waker) = waker else { return };
-        match self.hosts.get_mut(&host).filter(|host| host.frozen) {
-            Some(host) => host.asleep.push(waker),
-            None => self.woken.push(waker),
-        }
+        let host = self.hosts.entry(host).or_default();
+        let woken = if host.frozen { &mut host.asleep } else { &mut self.woken };
+        woken.extend(waker);
     }
 
     fn draw_delay(&mut self, from: HostId, to: HostId) -> Duration {
@@ -202,15 +204,15 @@ impl NetworkState {
         let (from, to, twin) = (pipe.from, pipe.to, pipe.twin);
         match item {
             Item::Syn(port) => {
-                let life = self.hosts.get(&to).map_or(0, |host| host.life);
+                let host = self.hosts.entry(to).or_default();
                 let refuses = self.links.get(&(from, to)).is_some_and(|link| link.refuses);
-                let Some(backlog) = self.backlogs.get_mut(&(to, port)).filter(|_| !refuses) else {
+                let Some(backlog) = host.backlogs.get_mut(&port).filter(|_| !refuses) else {
                     pipe.reader_gone = true;
                     self.send(twin, Item::Reset);
                     self.close(twin, |pipe| pipe.writer_gone = true);
                     return;
                 };
-                let nic = Nic { net: net.clone(), host: to, life };
+                let nic = Nic { net: net.clone(), host: to, life: host.life };
                 let stream = Stream { nic, incoming: number, outgoing: twin };
                 backlog.streams.push_back((stream, from));
                 let waker = backlog.waker.take();
@@ -250,7 +252,7 @@ impl NetworkState {
     }
 
     /// The sender's kernel gives a stalled connection up.
-    fn give_up(&mut self, number: PipeId) {
+    fn give_up(&mut self, number: PipeId, net: &Net) {
         if !self.stalled.remove(&number) {
             return;
         }
@@ -259,23 +261,15 @@ impl NetworkState {
         pipe.writer_gone = true;
         let (from, twin, writer) = (pipe.from, pipe.twin, pipe.writer.take());
         self.wake(from, writer);
-        if let Some(twin) = self.pipes.get_mut(&twin) {
-            twin.reset = true;
-            twin.ready.clear();
-            let reader = twin.reader.take();
-            self.wake(from, reader);
-        }
+        self.arrive(twin, Item::Reset, net);
         self.close(twin, |pipe| pipe.reader_gone = true);
         self.close(number, |_| {});
     }
 
     /// A link is whole again.
     fn resume(&mut self, from: HostId, to: HostId) {
-        let stalled = std::mem::take(&mut self.stalled);
-        for number in stalled {
-            let Some(pipe) = self.pipes.get(&number) else { continue };
-            if (pipe.from, pipe.to) != (from, to) {
-                self.stalled.insert(number);
+        for number in self.pipes_over(&[(from, to)]) {
+            if !self.stalled.remove(&number) {
                 continue;
             }
             let at = self.now + self.draw_delay(from, to) + self.random.millis(0, RESUMPTION_MS);
@@ -328,7 +322,7 @@ impl Net {
             while let Some(first) = state.due.first_entry().filter(|first| first.key().0 <= now) {
                 match first.remove() {
                     Due::Arrival(pipe) => state.deliver(pipe, self),
-                    Due::GivingUp(pipe) => state.give_up(pipe),
+                    Due::GivingUp(pipe) => state.give_up(pipe, self),
                 }
             }
         });
@@ -338,24 +332,23 @@ impl Net {
         let mut state = self.state();
         state.names.insert(name.to_owned(), id);
         state.names.insert(address(id, 0).ip().to_string(), id);
-        let host = state.hosts.entry(id).or_default();
+        let host = state.host(id);
         host.powered = true;
         Nic { net: self.clone(), host: id, life: host.life }
     }
 
     /// The process has ended, and so have its streams.
     pub(super) fn end_life(&self, id: HostId) {
-        let unaccepted = self.state().take_backlogs(id);
+        let unaccepted = std::mem::take(&mut self.state().host(id).backlogs);
         // These are closed as the process's others were.
         drop(unaccepted);
-        let asleep = self.state().next_life(id);
-        drop(asleep);
+        let _former = self.state().next_life(id);
     }
 
     /// The machine is gone with all that its kernel knew.
     pub(super) fn power_off(&self, id: HostId) {
-        let gone = self.change(|state| {
-            state.hosts.entry(id).and_modify(|host| host.powered = false);
+        self.change(|state| {
+            state.host(id).powered = false;
             for (number, pipe) in &mut state.pipes {
                 if pipe.to == id {
                     pipe.reader_gone = true;
@@ -369,20 +362,8 @@ impl Net {
                 }
             }
             state.pipes.retain(|_, pipe| !pipe.is_over());
-            (state.next_life(id), state.take_backlogs(id))
+            state.next_life(id)
         });
-        drop(gone);
-    }
-
-    pub(super) fn freeze(&self, id: HostId) {
-        self.state().hosts.entry(id).and_modify(|host| host.frozen = true);
-    }
-
-    pub(super) fn thaw(&self, id: HostId) -> Vec<Waker> {
-        let mut state = self.state();
-        let Some(host) = state.hosts.get_mut(&id) else { return Vec::new() };
-        host.frozen = false;
-        std::mem::take(&mut host.asleep)
     }
 
     /// Changes the link from one host to another.
@@ -401,9 +382,7 @@ impl Net {
         let ways = [(one, other), (other, one)];
         self.change(|state| {
             ways.into_iter().for_each(|(from, to)| state.link(from, to).refuses = true);
-            let pipes = state.pipes.iter().filter(|(_, pipe)| ways.contains(&(pipe.from, pipe.to)));
-            let pipes: Vec<PipeId> = pipes.map(|(number, _)| *number).collect();
-            pipes.into_iter().for_each(|number| state.arrive(number, Item::Reset, self));
+            state.pipes_over(&ways).iter().for_each(|pipe| state.arrive(*pipe, Item::Reset, self));
         });
     }
 

@@ -144,24 +144,14 @@ fn refused(seed: u64) {
     world.net.refuse(SERVER, CLIENT);
     let told = run(&mut world, 20, &heard);
     assert!(told.iter().any(|(what, _)| what.contains("connection reset")), "{told:?}");
-    let noted = heard.clone();
-    world.kill(CLIENT, Death::Killed);
-    world.boot(CLIENT, "client", |nic| async move {
-        let began = Instant::now();
-        loop {
-            match nic.dial("server:80").await {
-                Ok(_) => noted.note("accepted", began),
-                Err(error) => noted.note(error.kind().to_string(), began),
-            }
-            sleep(Duration::from_millis(10)).await;
-        }
-    });
-    let told = run(&mut world, 100, &heard);
-    let all_refused = told.iter().all(|(what, _)| what == "connection refused");
-    assert!(!told.is_empty() && all_refused, "{told:?}");
+    let dial_again = |world: &mut World| {
+        world.kill(CLIENT, Death::Killed);
+        world.boot(CLIENT, "client", |nic| ask(nic, heard.clone()));
+        (0..100).flat_map(|_| world.step()).collect::<Vec<_>>()
+    };
+    assert_eq!(dial_again(&mut world), [(CLIENT, Err("connection refused".to_owned()))]);
     world.net.repair();
-    let told = run(&mut world, 100, &heard);
-    assert!(told.last().is_some_and(|(what, _)| what == "accepted"), "{told:?}");
+    assert!(dial_again(&mut world).is_empty() && !heard.take().is_empty(), "it is not served");
 }
 
 /// Peers notice a killed process, but not a lost machine.

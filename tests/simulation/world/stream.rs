@@ -25,7 +25,7 @@ pub(crate) struct Nic {
 impl Nic {
     /// Listens on a port, in place of an earlier listener.
     pub(crate) fn bind(&self, port: u16) -> Listener {
-        let former = self.net.state().backlogs.insert((self.host, port), Backlog::default());
+        let former = self.net.state().host(self.host).backlogs.insert(port, Backlog::default());
         drop(former);
         Listener { nic: self.clone(), port }
     }
@@ -75,7 +75,7 @@ pub(crate) struct Listener {
 impl Drop for Listener {
     /// Whoever dials it is refused from now on.
     fn drop(&mut self) {
-        let backlog = self.nic.net.state().backlogs.remove(&(self.nic.host, self.port));
+        let backlog = self.nic.net.state().host(self.nic.host).backlogs.remove(&self.port);
         // Its streams lock the state when they are dropped.
         drop(backlog);
     }
@@ -85,7 +85,7 @@ impl Listener {
     pub(crate) async fn accept(&self) -> io::Result<(Stream, SocketAddr)> {
         poll_fn(|context| {
             let mut state = self.nic.net.state();
-            let backlog = state.backlogs.get_mut(&(self.nic.host, self.port));
+            let backlog = state.host(self.nic.host).backlogs.get_mut(&self.port);
             let backlog = backlog.ok_or(ErrorKind::NotConnected)?;
             let Some((stream, from)) = backlog.streams.pop_front() else {
                 backlog.waker = Some(context.waker().clone());
@@ -183,15 +183,13 @@ impl AsyncWrite for Stream {
 impl Drop for Stream {
     fn drop(&mut self) {
         let mut state = self.nic.net.state();
-        if state.hosts.get(&self.nic.host).is_none_or(|host| host.life != self.nic.life) {
+        if state.host(self.nic.host).life != self.nic.life {
             return;
         }
         let unread = state.pipes.get(&self.incoming).is_some_and(|pipe| !pipe.ready.is_empty());
         let shut = state.pipes.get(&self.outgoing).is_none_or(|pipe| pipe.writer_gone);
-        match (unread, shut) {
-            (true, _) => state.send(self.outgoing, Item::Reset),
-            (false, false) => state.send(self.outgoing, Item::Fin),
-            (false, true) => {}
+        if unread || !shut {
+            state.send(self.outgoing, if unread { Item::Reset } else { Item::Fin });
         }
         state.close(self.outgoing, |pipe| pipe.writer_gone = true);
         state.close(self.incoming, |pipe| {
