@@ -80,6 +80,7 @@ pub async fn run(
     for name in cluster.brokers.keys() {
         run.stored.insert(name.clone(), stored::ids(&cluster.local, name, &topic).await?);
     }
+    run.violations.extend(lock(&cluster.crashes).iter().map(|one| Violation::new("process", one)));
     read_journals(&cluster, &mut run);
     run.network = cluster.network.name().to_owned();
     run.faults = lock(&testbed.clients.recorder.faults).clone();
@@ -210,7 +211,7 @@ async fn inject_faults(
     let mut next_used = Duration::ZERO;
     while testbed.now() < until && !stop.is_cancelled() && !testbed.clients.recorder.is_full() {
         ticks.tick().await;
-        run.violations.extend(testbed.cluster.unexpected_ends());
+        testbed.cluster.reap_all();
         if testbed.now() >= next_used {
             next_used = testbed.now() + USED_INTERVAL;
             let local = &testbed.cluster.local;
@@ -221,7 +222,7 @@ async fn inject_faults(
     end.cancel();
     // This passes a panic on. A run whose faults have stopped early proves nothing.
     lanes.join_all().await;
-    run.violations.extend(testbed.cluster.unexpected_ends());
+    testbed.cluster.reap_all();
 }
 
 /// Ends all faults; then a new registration must be acknowledged soon (claim 10).
@@ -229,7 +230,7 @@ async fn heal(testbed: &Testbed, when: &str, run: &mut Run) -> Result<(), Error>
     testbed.heal().await?;
     members::finish_changes(testbed).await?;
     for node in testbed.cluster.nodes() {
-        testbed.cluster.until_ready(node, READY_TIMEOUT).await?;
+        testbed.cluster.local.until_ready(node, READY_TIMEOUT).await?;
     }
     let deadline = testbed.now() + CONVERGED_WITHIN;
     let mut auditor = auditor(testbed, run, 0);

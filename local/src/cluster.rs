@@ -26,7 +26,7 @@ use crate::{Error, lock};
 /// How long a replica or broker may take to come up.
 pub const START_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a process may take to stop after SIGTERM.
-const STOP_GRACE: Duration = Duration::from_secs(8);
+pub const STOP_GRACE: Duration = Duration::from_secs(8);
 /// The RocketMQ cluster of all embedded brokers, under RocketMQ's own default name.
 pub const BROKER_CLUSTER: &str = "DefaultCluster";
 

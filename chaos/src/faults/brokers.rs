@@ -21,7 +21,7 @@ pub(super) async fn churn(fault: &ActiveFault<'_>) -> Result<(), Error> {
     let cluster = &fault.testbed.cluster;
     let names: Vec<&String> = cluster.brokers.keys().collect();
     let name = names[(fault.planned.choice % names.len() as u64) as usize];
-    cluster.local.kill(name.as_str()).await;
+    cluster.kill_process(name.as_str()).await;
     fault.lasts([], format!("{name} killed")).await;
     cluster.start_broker(name)
 }

@@ -85,7 +85,7 @@ async fn rolling_restart(fault: &ActiveFault<'_>, all: &[NodeId]) -> Result<(), 
     for node in all.iter().rev() {
         cluster.restart(*node).await?;
         // Another fault may keep it from that; the next one is stopped all the same.
-        let _ = cluster.until_ready(*node, READY_TIMEOUT).await;
+        let _ = cluster.local.until_ready(*node, READY_TIMEOUT).await;
     }
     Ok(())
 }
@@ -129,7 +129,7 @@ async fn break_log(fault: &ActiveFault<'_>, node: NodeId, output: LogOutput) -> 
     cluster.set_log_output(node, output);
     cluster.restart(node).await?;
     // From here on it is to be ended whatever happens, or it would keep that log.
-    let failure = if let Err(error) = cluster.until_ready(node, READY_TIMEOUT).await {
+    let failure = if let Err(error) = cluster.local.until_ready(node, READY_TIMEOUT).await {
         Some(format!("did not come up without its log: {error}"))
     } else {
         (!leads(testbed, node).await).then(|| "did not come to lead without its log".to_owned())

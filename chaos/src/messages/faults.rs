@@ -6,8 +6,6 @@ use std::time::Duration;
 
 use derive_more::Display;
 use signpost_client::Client;
-use signpost_local::log::tail;
-use signpost_local::process::describe_exit;
 use signpost_local::{Error, lock};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -67,7 +65,6 @@ pub(super) struct Injector<'a> {
     pub(super) history: &'a History,
     pub(super) told: fn(&Struck),
     pub(super) struck: Mutex<Vec<Struck>>,
-    pub(super) violations: Mutex<Vec<String>>,
 }
 
 /// What can be done to a process, and the ranges of the milliseconds before a fault and of its length.
@@ -124,12 +121,8 @@ impl Injector<'_> {
 
     /// No process may end by itself. One that has is recorded as a violation, and started again.
     pub(super) async fn revive(&self, target: &Target) -> Result<(), Error> {
-        let (local, name) = (&self.processes.cluster.local, target.name.as_str());
-        let Some(end) = local.exit_status(name).map(describe_exit) else { return Ok(()) };
-        let text = format!("{name} has ended by itself: {end}:\n{}", tail(&local.log_path(name)));
-        lock(&self.violations).push(text);
-        self.processes.kill(target).await;
-        self.processes.start(target).await
+        let ended = self.processes.cluster.reap(target.name.as_str());
+        if ended.is_some() { self.processes.start(target).await } else { Ok(()) }
     }
 
     /// Begins a fault, waits while it `lasts`, and ends it.
@@ -138,7 +131,7 @@ impl Injector<'_> {
         let is_broker = |other: &Target| other.broker().is_some();
         match action {
             Kill => processes.kill(target).await,
-            Stop => drop(processes.cluster.local.stop(name).await),
+            Stop => drop(processes.cluster.stop_process(name).await),
             Freeze => drop(processes.cluster.local.pause(name).await?),
             CutFromAll => processes.cut(target, |_| true).await?,
             CutFromBrokers => processes.cut(target, is_broker).await?,

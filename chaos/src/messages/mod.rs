@@ -86,6 +86,7 @@ pub async fn run(
         processes.kill(target).await;
     }
     let mut run = played?;
+    run.violations.append(&mut lock(&processes.cluster.crashes));
     for (process, broker) in processes.brokers() {
         let messages = stored::messages(&processes.cluster.local, process, TOPIC).await?;
         let records = messages.iter().map(|one| Record {
@@ -129,15 +130,14 @@ async fn play(
     }
 
     let history = History::new();
-    let (struck, violations) = (Mutex::default(), Mutex::default());
-    let injector =
-        Injector { processes, names: &names, history: &history, told, struck, violations };
+    let (struck, violations) = (Mutex::default(), Mutex::new(Vec::new()));
+    let injector = Injector { processes, names: &names, history: &history, told, struck };
     let (sends_end, reads_end) = (CancellationToken::new(), CancellationToken::new());
     let senders = producers.iter().flat_map(|producer| [producer; SENDERS]).enumerate();
     let senders = join_all(senders.map(|(n, producer)| send(n, producer, &history, &sends_end)));
     let of_brokers = queues.chunk_by(|a, b| a.broker_name == b.broker_name);
     let pulls = join_all(of_brokers.map(|queues| pull(&client, queues, &history, &reads_end)));
-    let not_recovered = |why| lock(&injector.violations).push(why);
+    let not_recovered = |why| lock(&violations).push(why);
     let faults_and_recovery = async {
         let _ends_senders = sends_end.clone().drop_guard();
         inject(&injector, &scenario, seed, stop).await?;
@@ -183,7 +183,7 @@ async fn play(
     if kind == MessageRunKind::BrokerFailover && !processes.can_cut_brokers() {
         network += "; no broker was cut off, because that needs namespaces";
     }
-    let (faults, violations) = (lock(&injector.struck).clone(), lock(&injector.violations).clone());
+    let (faults, violations) = (lock(&injector.struck).clone(), lock(&violations).clone());
     let history = std::mem::take(&mut *history.entries());
     Ok(MessageRun { kind, scenario, seed, network, history, faults, logs, elections, violations })
 }

@@ -141,7 +141,7 @@ impl Processes {
     pub(super) async fn kill(&self, target: &Target) {
         match &target.program {
             Program::Replica(id) => self.cluster.kill(*id).await,
-            _ => drop(self.cluster.local.kill(target.name.as_str()).await),
+            _ => self.cluster.kill_process(target.name.as_str()).await,
         }
     }
 
