@@ -43,7 +43,7 @@ pub struct Judgement {
     /// How long killed stock brokers stayed in the routes, the shortest first.
     #[serde(default)]
     pub removal_times: Vec<Duration>,
-    /// The growth of memory and descriptors, if the run was long enough to judge it.
+    /// The growth of the replica whose memory grew most, if the run was long enough to judge it.
     pub(crate) growth: Option<Growth>,
 }
 
@@ -114,13 +114,13 @@ pub fn judge(run: &Run) -> Judgement {
     }
     let growth = resources::growth(&run.used, run.struck);
     if run.scenario.soak {
-        soaked(run, growth.as_ref(), &mut results);
+        soaked(run, &growth, &mut results);
     }
     Judgement {
         coverage: coverage::count(run),
         failovers: coverage::failovers(&run.faults, operations),
         removal_times,
-        growth,
+        growth: growth.last().copied(),
         ..Judgement::new(&CLAIMS, results, &not_made)
     }
 }
@@ -146,11 +146,11 @@ fn not_made(run: &Run) -> NotMade {
 }
 
 /// A soak: nothing may grow, and nobody of the fleet may lose its lease.
-fn soaked(run: &Run, growth: Option<&Growth>, results: &mut CheckResults) {
-    if growth.is_none() {
+fn soaked(run: &Run, growth: &[Growth], results: &mut CheckResults) {
+    if growth.is_empty() {
         results.doubt("resources", "no process lived long enough to say whether it grew");
     }
-    let grown = growth.into_iter().flat_map(Growth::grown);
+    let grown = growth.iter().flat_map(Growth::grown);
     results.violations.extend(grown.map(|text| Violation::new("resources", text)));
     if run.fleet_lost > 0 {
         let text = format!("brokers of the fleet had to register again {} times", run.fleet_lost);

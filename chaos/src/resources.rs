@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use itertools::Itertools as _;
 use serde::{Deserialize, Serialize};
 use signpost_local::usage::resident_memory;
 use signpost_raft::machine::NodeId;
@@ -42,7 +43,6 @@ const LOOK_PERCENT: u32 = 10;
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Growth {
-    /// Which replica: of all that lived that long, the one whose memory grew most.
     pub(crate) node: NodeId,
     /// Resident memory, early and late.
     pub(crate) resident_bytes: (u64, u64),
@@ -76,14 +76,14 @@ impl Growth {
     }
 }
 
-/// None when no process lived from the first look to the end.
-pub(crate) fn growth(used: &[ResourceUsage], struck: (Duration, Duration)) -> Option<Growth> {
+/// The growth of each process that lived from the first look to the end. The one whose memory grew most is the last.
+pub(crate) fn growth(used: &[ResourceUsage], struck: (Duration, Duration)) -> Vec<Growth> {
     let span = struck.1.saturating_sub(struck.0);
     let early = struck.0 + span * EARLY_PERCENT / 100;
     let (early_to, late) =
         (early + span * LOOK_PERCENT / 100, struck.1 - span * LOOK_PERCENT / 100);
     let pids: BTreeSet<u32> = used.iter().map(|one| one.pid).collect();
-    let peak_bytes = used.iter().map(|one| one.resident_bytes).max()?;
+    let peak_bytes = used.iter().map(|one| one.resident_bytes).max().unwrap_or(0);
     let grown = pids.into_iter().filter_map(|pid| {
         let of: Vec<_> = used.iter().filter(|one| one.pid == pid && one.at >= early).collect();
         let first: Vec<_> = of.iter().copied().filter(|one| one.at < early_to).collect();
@@ -99,7 +99,7 @@ pub(crate) fn growth(used: &[ResourceUsage], struck: (Duration, Duration)) -> Op
             judged_s: (end.at - begin.at).as_secs_f64(),
         })
     });
-    grown.max_by_key(|one| i128::from(one.resident_bytes.1) - i128::from(one.resident_bytes.0))
+    grown.sorted_by_key(|one| one.resident_bytes.1 as i64 - one.resident_bytes.0 as i64).collect()
 }
 
 fn median(used: &[&ResourceUsage], of: impl Fn(&ResourceUsage) -> u64) -> u64 {
@@ -141,7 +141,7 @@ mod tests {
     }
 
     fn judged(used: &[ResourceUsage]) -> Option<Growth> {
-        growth(used, (Duration::ZERO, Duration::from_secs(100)))
+        growth(used, (Duration::ZERO, Duration::from_secs(100))).pop()
     }
 
     #[test]
@@ -162,11 +162,15 @@ mod tests {
     }
 
     #[test]
-    fn the_replica_that_grew_most_is_judged_and_one_that_was_restarted_is_not() {
-        let mut used = seen(|_| 1 << 20, |_| 40);
+    fn every_replica_is_judged_unless_it_was_restarted() {
+        let mut used = seen(|_| 1 << 20, |second| 40 + second);
         let leak = seen(|second| (100 + second) << 20, |_| 40);
         used.extend(leak.into_iter().map(|one| ResourceUsage { node: 2, pid: 8, ..one }));
-        assert_eq!(judged(&used).map(|growth| growth.node), Some(2));
+        let struck = (Duration::ZERO, Duration::from_secs(100));
+        let mut run = crate::run::Run { used: used.clone(), struck, ..Default::default() };
+        run.scenario.soak = true;
+        let found = crate::judge::judge(&run);
+        assert_eq!((found.violations.len(), found.growth.map(|most| most.node)), (2, Some(2)));
         used.retain(|one| one.at < Duration::from_secs(50));
         assert_eq!(judged(&used), None);
         assert_eq!(judged(&[]), None);
