@@ -94,12 +94,6 @@ pub fn judge(run: &Run) -> Judgement {
         removal_times = took;
         removal_times.sort_unstable();
     }
-    if is_made("live_brokers") && results.is_idle("live_brokers") {
-        results.doubt("live_brokers", "no registration of a stock broker was acknowledged");
-    }
-    if run.scenario.enforces_access(run.seed) && results.is_idle("access") {
-        results.doubt("access", "no call of an intruder was refused");
-    }
     let (role_changes, large_bytes) = (&run.seen.role_changes, run.scenario.large_bytes);
     results.add("calm", harmless::check(&run.faults, role_changes, operations, large_bytes));
     if is_made("sends") {
@@ -109,8 +103,20 @@ pub fn judge(run: &Run) -> Judgement {
     if run.forgotten > 0 {
         results.doubt("history", format!("{} operations were too many to keep", run.forgotten));
     }
-    if !operations.iter().any(|operation| operation.answer().is_some()) {
-        results.doubt("history", "no operation was answered at all");
+    let mut answered = operations.iter().filter(|one| one.answer().is_some());
+    let all_failed = !run.faults.is_empty() && run.faults.iter().all(|fault| fault.failed);
+    let is_idle = |check| results.is_idle(check);
+    for (check, applies, why) in [
+        ("live_brokers", is_idle("live_brokers"), "no stock broker has registered"),
+        ("access", is_idle("access"), "no call of an intruder was refused"),
+        ("agreement", is_idle("agreement"), "there is no journal to replay"),
+        ("history", answered.clone().next().is_none(), "no operation was answered at all"),
+        ("sends", !answered.any(|one| one.is_send()), "no send was acknowledged"),
+        ("faults", all_failed, "none of the faults could be made"),
+    ] {
+        if applies && is_made(check) {
+            results.doubt(check, why);
+        }
     }
     let growth = resources::growth(&run.used, run.struck);
     if run.scenario.soak {

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use super::story::{NOTHING, journal, local, ms, put, read, register, unknown, wrote};
 use crate::checks::convergence::{Convergence, ReplicaState};
 use crate::checks::{Evidence, all};
+use crate::faults::kind::FaultKind;
+use crate::faults::record::FaultRecord;
 
 fn good_run() -> Evidence {
     let commands = [(2, put("k", "a")), (3, register("b", 1)), (5, put("k", "c"))];
@@ -65,5 +67,15 @@ fn checks_that_need_a_replay_judge_nothing_when_the_replicas_disagree() {
     let judged = all(&run, 3).judged;
     for check in ["answers", "outcomes", "durability"] {
         assert_eq!(judged.get(check).unwrap_or(&0), &0, "{check}");
+    }
+}
+
+#[test]
+fn a_run_without_journals_sends_or_faults_is_no_pass() {
+    let fault = FaultRecord { failed: true, ..FaultRecord::new(FaultKind::KillAll, None, ms(0)) };
+    let run = crate::run::Run { faults: vec![fault], ..Default::default() };
+    let doubts = crate::judge::judge(&run).doubts;
+    for check in ["agreement", "sends", "faults"] {
+        assert!(doubts.iter().any(|doubt| doubt.check == check), "{check}: {doubts:?}");
     }
 }
