@@ -22,7 +22,6 @@ use crate::durable;
 const FORCED_MAX: usize = 10;
 /// Holds one file, which reserves room for the checkpoint that must be written before a segment is removed.
 const RESERVE_DIRECTORY: &str = "reserve";
-const RESERVE_MAX_BYTES: u64 = 16 * 1024 * 1024;
 
 /// When messages are removed, and when new ones are refused.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -123,8 +122,8 @@ impl Store {
 
     fn reserve_room(&self) -> io::Result<()> {
         let disk = &self.reader.0.derived.files.disk;
-        // The reserve is smaller than a segment, so that it does not make room for one by itself.
-        let bytes = RESERVE_MAX_BYTES.min(self.options.segment_bytes / 2);
+        // A checkpoint may begin an index file, however small the segments are. In a broker this is 16 MiB.
+        let bytes = 32 * u64::from(self.options.index_entries);
         if disk.list(RESERVE_DIRECTORY)? != [(0, bytes)] {
             disk.create(RESERVE_DIRECTORY, 0, Space::Reserved(bytes))?;
         }
