@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use std::{io, iter};
+use std::{io, iter, mem};
 
 use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
@@ -222,6 +222,7 @@ async fn exchange(
     let mut unanswered_since: Option<Instant> = None;
     // Pings wait behind a large call. So the peer may be silent for longer, until all calls are answered.
     let mut silence_max = SILENCE_MAX;
+    let mut buffered = 0;
     let mut next = Some(first);
     loop {
         if let Some(call) = next.take() {
@@ -252,7 +253,11 @@ async fn exchange(
             }
             _ = pings.tick() => {
                 waiting.retain(|_, answer| !answer.is_closed());
-                if let Some(since) = unanswered_since {
+                if let Some(since) = &mut unanswered_since {
+                    // A peer is not silent while a large answer arrives.
+                    if mem::replace(&mut buffered, frames.buffered()) < frames.buffered() {
+                        *since = Instant::now();
+                    }
                     if since.elapsed() > silence_max {
                         return Err(io::ErrorKind::TimedOut.into());
                     }

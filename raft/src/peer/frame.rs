@@ -81,6 +81,11 @@ impl Frames {
         Ok(())
     }
 
+    /// How many bytes have arrived that [`next`](Self::next) has not returned yet.
+    pub(crate) fn buffered(&self) -> usize {
+        self.framed.read_buffer().len()
+    }
+
     /// Receives the next message without decoding it. `None` means that the other end has closed the connection.
     pub(crate) async fn next(&mut self) -> io::Result<Option<(CallId, Bytes)>> {
         let Some(frame) = self.framed.next().await else { return Ok(None) };
