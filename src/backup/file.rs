@@ -68,7 +68,11 @@ impl FileKind {
 
 /// Reads a backup, and checks all of it.
 pub(super) fn read(path: &Path) -> Result<Backup, Failure> {
-    let file = File::open(path).map_err(|error| about(path, error))?;
+    let file = File::open(path).map_err(|error| match error.kind() {
+        io::ErrorKind::PermissionDenied => about(path, error)
+            .with_line("a backup is saved with mode 0600: run this as its owner, or as root"),
+        _ => about(path, error),
+    })?;
     Backup::read(BufReader::new(file))
         .map_err(|why| about(path, FileKind::Backup.explain(path, why)))
 }
