@@ -2,9 +2,13 @@
 
 use std::ffi::OsStr;
 use std::process::Stdio;
+use std::time::Duration;
 
 use serde_json::Value;
 use tokio::process::Command;
+use tokio::time::timeout;
+
+const RUN_MAX: Duration = Duration::from_secs(600);
 
 #[derive(Debug)]
 pub(crate) struct Ended {
@@ -59,7 +63,8 @@ pub(crate) async fn run<W: AsRef<OsStr>>(
 ) -> Ended {
     let mut command = Command::new(env!("CARGO_BIN_EXE_signpost"));
     command.args(words).env_clear().envs(environment.iter().copied()).stdin(Stdio::null());
-    let output = command.output().await.expect("the binary starts");
+    let ended = timeout(RUN_MAX, command.kill_on_drop(true).output()).await;
+    let output = ended.unwrap_or_else(|_| panic!("{command:?} hangs")).expect("the binary starts");
     let text = |bytes| String::from_utf8(bytes).expect("text");
     Ended {
         command: format!("{:?}", command.as_std().get_args()),

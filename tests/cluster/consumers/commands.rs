@@ -112,13 +112,24 @@ async fn a_stopped_produce_says_that_input_is_left() {
     let (cluster, _broker) = Cluster::with_broker(settings()).await;
     let mq = program::connect(&cluster.namesrv()).await;
     program::create(&mq, "orders", 1, 1).await;
-    let (input, names) = (cluster.path("input"), cluster.namesrv());
+    let (input, log, names) = (cluster.path("input"), cluster.path("said"), cluster.namesrv());
     std::fs::write(&input, "line\n".repeat(1000)).expect("written");
     let line = format!("produce orders --rate 1 --input {} --namesrv {names}", input.display());
-    let mut producer = Process::command("produce", &line, &cluster.path("said"));
+    let mut producer = Process::command("produce", &line, &log);
     program::gets(&mut program::member(&mq, "g", "orders").await, &["line"]).await;
     producer.terminate();
     assert!(!producer.ended().await.success());
     let said = producer.log();
     assert!(said.contains("not tried") && said.contains("the rest of the input is not sent"));
+
+    // A pipe need not end, so that a signal is no failure.
+    std::fs::remove_file(&input).expect("removed");
+    assert!(Command::new("mkfifo").arg(&input).status().expect("it runs").success());
+    let _open = std::fs::File::options().read(true).write(true).open(&input).expect("opened");
+    std::fs::write(&input, "piped\n").expect("written");
+    program::create(&mq, "piped", 1, 1).await;
+    let mut producer = Process::command("produce", &line.replacen("orders", "piped", 1), &log);
+    program::gets(&mut program::member(&mq, "h", "piped").await, &["piped"]).await;
+    producer.terminate();
+    assert!(producer.ended().await.success(), "{}", producer.log());
 }
