@@ -213,9 +213,7 @@ impl Lessor {
         if round.leader != self.node_id {
             return false;
         }
-        let Round { term, started, .. } = *round;
-        let with_bug = leases::planted::confirm_with_bug(&mut state.leases, term, started, now);
-        match with_bug.unwrap_or_else(|| state.leases.confirm(term, started, now)) {
+        match leases::planted::confirm(&mut state.leases, round.term, round.started, now) {
             RoundEffect::Outdated => return false,
             RoundEffect::Continued => {}
             RoundEffect::NewTerm => {
@@ -228,7 +226,7 @@ impl Lessor {
                     state.leases.mark_expiring(key, *epoch, None);
                 }
                 tracing::info!(
-                    term,
+                    term = round.term,
                     leases = state.leases.len(),
                     "this replica leads a new term: every lease restarts with its full ttl"
                 );

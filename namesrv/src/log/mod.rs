@@ -3,6 +3,9 @@
 //! [`Log`] is the interface to [`signpost_raft`]. Tests replace it by a log that delays, refuses and forgets
 //! (`fake_log`). [`ReadRounds`] confirms read-index rounds, and [`Proposer`] proposes commands. Both limit the number
 //! of calls in progress, and turn the log's errors into [`ServiceError`]s.
+//!
+//! [`Log::read_index`] goes through `planted.rs`, which holds planted bugs for tests. In a release build it only passes
+//! the call on.
 
 mod planted;
 mod rounds;
@@ -125,8 +128,7 @@ impl Log for Replica<RouteMachine> {
         deadline: Instant,
         early: Option<&'a watch::Sender<Index>>,
     ) -> RoundFuture<'a> {
-        planted::round_with_bug(self, deadline)
-            .unwrap_or_else(|| self.read_index_early(deadline, early))
+        planted::read_index(self, deadline, early)
     }
 
     fn status(&self) -> Status {

@@ -1,4 +1,5 @@
-//! Two [planted bugs](signpost_raft::planted) of read-index rounds.
+//! A wrapper around read-index rounds, which holds two [planted bugs](signpost_raft::planted). Without a bug it passes
+//! each call on.
 
 use std::sync::LazyLock;
 
@@ -14,19 +15,21 @@ use super::{Role, Round, RoundFuture};
 static EVERY_INDEX: LazyLock<watch::Sender<Index>> =
     LazyLock::new(|| watch::Sender::new(Index::MAX));
 
-/// Returns a faulty round, or `None` if no bug applies.
-pub(super) fn round_with_bug(
-    replica: &RunningReplica,
+/// See [`Log::read_index`](super::Log::read_index).
+pub(super) fn read_index<'a>(
+    replica: &'a RunningReplica,
     deadline: Instant,
-) -> Option<RoundFuture<'_>> {
+    early: Option<&'a watch::Sender<Index>>,
+) -> RoundFuture<'a> {
     if planted(Bug::ReadIndexWithoutQuorum) {
         let (status, now) = (replica.status(), Instant::now());
         if status.role == Role::Leader && status.caught_up {
             let (term, leader) = (status.term, status.node_id);
-            let round = Round { index: 0, term, leader, started: now, ended: now };
-            return Some(Box::pin(async move { Ok(round) }));
+            return Box::pin(async move {
+                Ok(Round { index: 0, term, leader, started: now, ended: now })
+            });
         }
     }
-    planted(Bug::ReadWithoutWaiting)
-        .then(|| replica.read_index_early(deadline, Some(&*EVERY_INDEX)))
+    let early = if planted(Bug::ReadWithoutWaiting) { Some(&*EVERY_INDEX) } else { early };
+    replica.read_index_early(deadline, early)
 }

@@ -146,14 +146,11 @@ impl NameService {
     pub(super) async fn execute_here(
         self: &Arc<Self>,
         caller: Option<Caller>,
-        mut request: Request,
+        request: Request,
         deadline: Instant,
     ) -> Reply {
         let caller = self.judge(caller, &request)?;
-        if let Some(reply) = planted::reply_with_bug(self, &mut request, deadline).await {
-            return reply;
-        }
-        self.execute(&caller, request, deadline).await
+        planted::execute(self, &caller, request, deadline).await
     }
 
     /// Decides by this replica's tables whether a request is executed, and in whose name.
@@ -189,7 +186,7 @@ impl NameService {
     }
 
     /// Executes a call whose permission has been checked.
-    async fn execute(
+    pub(super) async fn execute(
         self: &Arc<Self>,
         caller: &Caller,
         request: Request,

@@ -17,7 +17,7 @@
 //! | `background` | starts the background tasks; tells leases and waiting reads what has changed in the tables |
 //! | `catch_up` | a new replica's first callers wait until it has the whole log |
 //! | `moved` | tells the leader when this replica has another address |
-//! | `planted` | bugs for tests |
+//! | `planted` | a wrapper around the dispatch, with bugs for tests |
 
 mod access;
 mod access_calls;

@@ -1,4 +1,7 @@
-//! [Planted bugs](signpost_raft::planted) of registrations and heartbeats.
+//! A wrapper around the leader's dispatch, which holds [planted bugs](signpost_raft::planted) of registrations and
+//! heartbeats. Without a bug it passes each call on.
+
+use std::sync::Arc;
 
 use signpost_raft::planted::{Bug, planted};
 use tokio::time::Instant;
@@ -6,6 +9,7 @@ use tokio::time::Instant;
 use super::NameService;
 use super::forwarding::Reply;
 use super::request::Request;
+use crate::access::Caller;
 
 fn has_heartbeat_bug() -> bool {
     planted(Bug::DeposedLeaderAcknowledges)
@@ -13,16 +17,16 @@ fn has_heartbeat_bug() -> bool {
         || planted(Bug::AcknowledgedWhileExpiring)
 }
 
-/// Changes the request or answers it, if a bug is planted. `None` means that the leader executes it as usual.
-pub(super) async fn reply_with_bug(
-    service: &NameService,
-    request: &mut Request,
+/// See [`NameService::execute`].
+pub(super) async fn execute(
+    service: &Arc<NameService>,
+    caller: &Caller,
+    mut request: Request,
     deadline: Instant,
-) -> Option<Reply> {
-    match request {
+) -> Reply {
+    match &mut request {
         Request::Heartbeat(heartbeat) if has_heartbeat_bug() => {
-            let renewed = service.lessor.heartbeat_with_bug(heartbeat, deadline).await;
-            return Some(renewed.map(Into::into));
+            return Ok(service.lessor.heartbeat_with_bug(heartbeat, deadline).await?.into());
         }
         Request::Register(register) if planted(Bug::LatePutWins) => {
             // A registration without a claim counts as the latest one.
@@ -32,5 +36,5 @@ pub(super) async fn reply_with_bug(
         }
         _ => {}
     }
-    None
+    service.execute(caller, request, deadline).await
 }

@@ -1,4 +1,4 @@
-//! Two [planted bugs](signpost_raft::planted) of [`Leases::confirm`].
+//! A wrapper around [`Leases::confirm`], which holds two [planted bugs](signpost_raft::planted).
 
 use signpost_raft::machine::Term;
 use signpost_raft::planted::{Bug, planted};
@@ -6,16 +6,16 @@ use tokio::time::Instant;
 
 use super::{Leases, RoundEffect};
 
-/// Like [`Leases::confirm`], but the leases keep their deadlines. Without a bug it does nothing, and returns `None`.
-pub(in crate::lessor) fn confirm_with_bug(
+/// See [`Leases::confirm`]. With a bug, the leases keep the deadlines that they had before.
+pub(in crate::lessor) fn confirm(
     leases: &mut Leases,
     term: Term,
     started: Instant,
     now: Instant,
-) -> Option<RoundEffect> {
+) -> RoundEffect {
     let bug = if term > leases.term { Bug::NoFullTtlInNewTerm } else { Bug::NoFullTtlAfterCutOff };
     if !planted(bug) {
-        return None;
+        return leases.confirm(term, started, now);
     }
     let before: Vec<_> =
         leases.by_key.values().map(|lease| (lease.deadline, lease.suspected)).collect();
@@ -23,5 +23,5 @@ pub(in crate::lessor) fn confirm_with_bug(
     for (lease, before) in leases.by_key.values_mut().zip(before) {
         (lease.deadline, lease.suspected) = before;
     }
-    Some(confirmation)
+    confirmation
 }
