@@ -40,7 +40,8 @@ pub(crate) fn for_each_member<'a, K: Deserialize<'a>>(
     object: &'a RawValue,
     each: impl FnMut(K, &'a RawValue) -> serde_json::Result<()>,
 ) -> serde_json::Result<()> {
-    serde_json::Deserializer::from_str(object.get()).deserialize_any(Members(each, PhantomData))
+    let members = Members { each, keys: PhantomData };
+    serde_json::Deserializer::from_str(object.get()).deserialize_any(members)
 }
 
 /// Calls `each` with the name and the value of every field of an object, but for those that are null.
@@ -78,7 +79,10 @@ impl<'de, F: FnMut(&'de RawValue) -> serde_json::Result<()>> Visitor<'de> for El
     }
 }
 
-struct Members<K, F>(F, PhantomData<K>);
+struct Members<K, F> {
+    each: F,
+    keys: PhantomData<K>,
+}
 
 impl<'de, K, F> Visitor<'de> for Members<K, F>
 where
@@ -93,7 +97,7 @@ where
 
     fn visit_map<A: MapAccess<'de>>(mut self, mut object: A) -> Result<(), A::Error> {
         while let Some((key, value)) = object.next_entry()? {
-            (self.0)(key, value).map_err(A::Error::custom)?;
+            (self.each)(key, value).map_err(A::Error::custom)?;
         }
         Ok(())
     }
