@@ -236,12 +236,8 @@ mod tests {
         let results = ProbeResults::from([(2, Err("no such host".into())), (3, Ok(empty(2)))]);
         for join in [false, true] {
             let Wait(why) = step_after(1, &results, join) else { panic!("nobody is there") };
-            for part in [
-                "replica 2 at h2:7876 does not answer: no such host",
-                "replica 2 answers at h3:7876",
-            ] {
-                assert!(why.contains(part), "{why}");
-            }
+            assert!(why.contains("replica 2 at h2:7876 does not answer: no such host"), "{why}");
+            assert!(why.contains("replica 2 answers at h3:7876"), "{why}");
         }
     }
 

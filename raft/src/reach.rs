@@ -8,6 +8,8 @@ use std::fmt;
 use std::sync::Mutex;
 use std::time::Duration;
 
+use itertools::Itertools as _;
+
 use crate::config::answer_timeout;
 use crate::lock;
 use crate::machine::NodeId;
@@ -80,16 +82,13 @@ impl Trouble {
 impl fmt::Display for Trouble {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Trouble::NoQuorum { silent, voters } => {
-                let silent: Vec<String> = silent.iter().map(NodeId::to_string).collect();
-                write!(
+            Trouble::NoQuorum { silent, voters } => write!(
                     f,
                     "no quorum: of {voters} voting replicas, {} {} not answer this one; until a \
-                     majority is connected, only local reads are served",
-                    silent.join(" and "),
+                 majority is connected, only local reads are served",
+                    silent.iter().join(" and "),
                     if silent.len() == 1 { "does" } else { "do" },
-                )
-            }
+                ),
             Trouble::SlowNetwork { round_trip } => {
                 let (heartbeat, min, max) = recommended_times(*round_trip);
                 write!(
@@ -136,11 +135,8 @@ pub(crate) fn diagnose(
     let answer = |voter: &NodeId| round_trips.get(voter).copied().unwrap_or(Some(Duration::ZERO));
     let was_slow = matches!(former, Some(Trouble::SlowNetwork { .. }));
     // This is how long it takes until a majority has answered.
-    let majority = |voters: &BTreeSet<NodeId>| {
-        let mut answers: Vec<Duration> = voters.iter().filter_map(answer).collect();
-        answers.sort_unstable();
-        answers.get(voters.len() / 2).copied()
-    };
+    let majority =
+        |voters: &BTreeSet<NodeId>| voters.iter().filter_map(answer).sorted().nth(voters.len() / 2);
     let quorum: Option<Vec<Duration>> = configs.iter().map(majority).collect();
     match quorum.map(|majorities| majorities.into_iter().max().unwrap_or_default()) {
         Some(round_trip) if round_trip > round_trip_max(election_timeout_min, was_slow) => {

@@ -81,12 +81,9 @@ pub(crate) fn certificates(
     path: &Path,
     pem: &[u8],
 ) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
-    match certificates {
-        Ok(certificates) if certificates.is_empty() => {
-            Err(wrong(path, "no certificate in PEM".into()))
-        }
-        Ok(certificates) => Ok(certificates),
+    match CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>() {
+        Ok(found) if found.is_empty() => Err(wrong(path, "no certificate in PEM".into())),
+        Ok(found) => Ok(found),
         Err(error) => Err(wrong(path, format!("no certificate in PEM: {error}"))),
     }
 }

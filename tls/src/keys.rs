@@ -1,5 +1,6 @@
 //! What a process shows to others, and whom it trusts. Both come from files, which are read again when they change.
 
+use std::ops::Range;
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
@@ -40,8 +41,7 @@ pub(crate) struct Loaded {
     /// The settings of outgoing connections for each [`ServerCheck`], made when they are first needed. Connections that
     /// share them can resume each other's sessions.
     outgoing: [OnceLock<Arc<ClientConfig>>; 3],
-    begins: Option<SystemTime>,
-    ends: Option<SystemTime>,
+    validities: Vec<Range<SystemTime>>,
 }
 
 impl TlsKeys {
@@ -98,13 +98,13 @@ impl TlsKeys {
     /// From when on all certificates are valid, the authority's too. `None` means that there are none.
     #[must_use]
     pub fn begins(&self) -> Option<SystemTime> {
-        self.0.load().begins
+        self.0.load().validities.iter().map(|valid| valid.start).max()
     }
 
     /// When the first of the certificates ends, the authority's too. `None` means that there are none.
     #[must_use]
     pub fn ends(&self) -> Option<SystemTime> {
-        self.0.load().ends
+        self.0.load().validities.iter().map(|valid| valid.end).min()
     }
 
     /// Whether there is a certificate to show.
@@ -155,9 +155,7 @@ impl Loaded {
         let server = own.as_ref().map(|own| server_config(own, clients.clone()));
         let server = server.transpose()?.map(Arc::new);
         let (files, outgoing) = (files.clone(), Default::default());
-        let begins = validities.iter().map(|valid| valid.start).max();
-        let ends = validities.iter().map(|valid| valid.end).min();
-        Ok(Self { files, bytes, server, clients, roots, own, outgoing, begins, ends })
+        Ok(Self { files, bytes, server, clients, roots, own, outgoing, validities })
     }
 
     /// The settings of outgoing connections.

@@ -102,9 +102,8 @@ impl SimulatedDisk {
     pub fn image_at(&self, steps: usize, loss: Loss, seed: u64) -> SimulatedDisk {
         let state = self.state();
         let history = state.history.as_deref().unwrap_or_default();
-        let history = &history[..steps.min(history.len())];
         let (mut writes, mut synced, mut marks) = (Vec::new(), 0, Marks::default());
-        for step in history {
+        for step in history.iter().take(steps) {
             match step {
                 Step::Write(write) => writes.push(write.clone()),
                 Step::Synced(upto) => synced = synced.max(*upto),
@@ -214,6 +213,11 @@ impl SimulatedDisk {
     fn state(&self) -> MutexGuard<'_, DiskState> {
         lock(&self.state)
     }
+
+    fn state_unless_crashed(&self) -> io::Result<MutexGuard<'_, DiskState>> {
+        let state = self.state();
+        if state.crashed { Err(io::Error::other("this disk has crashed")) } else { Ok(state) }
+    }
 }
 
 impl DiskState {
@@ -230,15 +234,7 @@ impl DiskState {
         }
     }
 
-    fn check(&self) -> io::Result<()> {
-        if self.crashed {
-            return Err(io::Error::other("this disk has crashed"));
-        }
-        Ok(())
-    }
-
     fn attempt(&mut self) -> io::Result<()> {
-        self.check()?;
         self.tried += 1;
         if self.failing_write == Some(self.tried) {
             self.failures += 1;
@@ -276,14 +272,11 @@ impl DiskState {
 
 impl Disk for SimulatedDisk {
     fn get(&self, table: Table, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
-        let state = self.state();
-        state.check()?;
-        Ok(state.rows.get(&(table, key.to_vec())).cloned())
+        Ok(self.state_unless_crashed()?.rows.get(&(table, key.to_vec())).cloned())
     }
 
     fn range(&self, table: Table, keys: KeyRange, limit: usize) -> io::Result<Vec<Row>> {
-        let state = self.state();
-        state.check()?;
+        let state = self.state_unless_crashed()?;
         if keys.is_empty() {
             return Ok(Vec::new());
         }
@@ -293,8 +286,7 @@ impl Disk for SimulatedDisk {
     }
 
     fn last_until(&self, table: Table, key: &[u8]) -> io::Result<Option<Row>> {
-        let state = self.state();
-        state.check()?;
+        let state = self.state_unless_crashed()?;
         let mut rows = state.rows.range((table, Vec::new())..=(table, key.to_vec()));
         Ok(rows.next_back().map(|((_, key), value)| (key.clone(), value.clone())))
     }
@@ -306,11 +298,11 @@ impl Disk for SimulatedDisk {
             std::thread::sleep(Duration::from_millis(1));
         }
         check_value(value)?;
-        self.state().write(((table, key.to_vec()), Some(value.to_vec())))
+        self.state_unless_crashed()?.write(((table, key.to_vec()), Some(value.to_vec())))
     }
 
     fn remove(&self, table: Table, key: &[u8]) -> io::Result<()> {
-        self.state().write(((table, key.to_vec()), None))
+        self.state_unless_crashed()?.write(((table, key.to_vec()), None))
     }
 
     fn sync(&self) -> DiskFuture<()> {
@@ -325,8 +317,7 @@ impl Disk for SimulatedDisk {
             if let Some(latency) = latency {
                 tokio::time::sleep(latency).await;
             }
-            let mut state = disk.state();
-            state.check()?;
+            let mut state = disk.state_unless_crashed()?;
             let covered = state.take_unsynced(upto);
             // A disk that was healed meanwhile does what it should.
             if state.failing_sync == Some(number) {
@@ -346,7 +337,7 @@ impl Disk for SimulatedDisk {
 
     fn put_mark(&self, mark: &[u8]) -> io::Result<()> {
         check_mark(mark)?;
-        let mut state = self.state();
+        let mut state = self.state_unless_crashed()?;
         state.attempt()?;
         state.marks.put.push(mark.to_vec());
         state.record(|| Step::Mark(mark.to_vec()));
@@ -360,8 +351,7 @@ impl Disk for SimulatedDisk {
             if let Some(latency) = latency {
                 tokio::time::sleep(latency).await;
             }
-            let mut state = disk.state();
-            state.check()?;
+            let mut state = disk.state_unless_crashed()?;
             state.marks.synced();
             state.record(|| Step::MarkSynced);
             Ok(())

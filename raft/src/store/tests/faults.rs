@@ -79,8 +79,7 @@ async fn fails_cleanly(fault: impl FnOnce(&SimulatedDisk), loss: Loss, context: 
     let Err(error) = script.run(30).await else { return false };
     assert_ne!(error.kind(), io::ErrorKind::InvalidData, "{context}: {error}");
     let acknowledged = script.acknowledgements.len();
-    let failure = script.store.failure();
-    assert!(failure.is_some(), "{context}: the failure is not remembered");
+    assert!(script.store.failure().is_some(), "{context}: the failure is not remembered");
     // The fault is over; but what a disk has failed to write, it has failed to write.
     disk.set_capacity_bytes(None);
     let mut log = script.store.log.clone();
@@ -153,8 +152,7 @@ async fn no_damaged_record_is_ever_accepted() {
     reopen(disk.image_at(steps, Loss::Kept, 0)).await.expect("undamaged, it opens");
 
     for round in 0..DAMAGE_ROUNDS {
-        let victim = script.random(rows.len() as u64) as usize;
-        let (table, key, value) = &rows[victim];
+        let (table, key, value) = &rows[script.random(rows.len() as u64) as usize];
         let other = &rows[script.random(rows.len() as u64) as usize].2;
         let mut changed = value.clone();
         let at = script.random(value.len() as u64) as usize;

@@ -100,9 +100,8 @@ async fn what_would_break_the_log_is_refused() {
 
 #[tokio::test(start_paused = true)]
 async fn one_sync_serves_all_that_wait() {
-    let disk = SimulatedDisk::new(1);
+    let (disk, mut store) = toy::fresh().await;
     disk.set_sync_latency(Some(Duration::from_millis(1)..=Duration::from_millis(1)));
-    let mut store = toy::open(disk.clone()).await.expect("opens");
     let before = store.log.counters();
     let mut waiting = Vec::new();
     for index in 0..64 {
