@@ -83,12 +83,12 @@ impl fmt::Display for Trouble {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Trouble::NoQuorum { silent, voters } => write!(
-                    f,
-                    "no quorum: of {voters} voting replicas, {} {} not answer this one; until a \
+                f,
+                "no quorum: of {voters} voting replicas, {} {} not answer this one; until a \
                  majority is connected, only local reads are served",
-                    silent.iter().join(" and "),
-                    if silent.len() == 1 { "does" } else { "do" },
-                ),
+                silent.iter().join(" and "),
+                if silent.len() == 1 { "does" } else { "do" },
+            ),
             Trouble::SlowNetwork { round_trip } => {
                 let (heartbeat, min, max) = recommended_times(*round_trip);
                 write!(
