@@ -102,8 +102,7 @@ pub(super) mod label {
     }
 
     pub(crate) fn token(sha256: &[u8; 32]) -> String {
-        let [a, b, c, d, ..] = sha256;
-        format!("token:{a:02x}{b:02x}{c:02x}{d:02x}")
+        format!("token:{}", hex::encode(&sha256[..4]))
     }
 
     pub(crate) fn certificate(name: &str) -> String {

@@ -27,6 +27,9 @@ pub struct AccessTable {
     networks: Vec<(Network, Identity)>,
 }
 
+/// The row that a change writes, if any, or why the change is refused.
+type AccessDecision = Result<Option<AccessWrite>, AccessConflict>;
+
 /// The SHA-256 of a token, which is all that the table has of it.
 pub(crate) fn token_hash(token: &str) -> [u8; 32] {
     let digest = ring::digest::digest(&ring::digest::SHA256, token.as_bytes());
@@ -121,11 +124,7 @@ impl AccessTable {
     ///
     /// # Errors
     /// The change does not fit to what the table has.
-    pub(crate) fn decide(
-        &self,
-        index: Index,
-        change: AccessChange,
-    ) -> Result<Option<AccessWrite>, AccessConflict> {
+    pub(crate) fn decide(&self, index: Index, change: AccessChange) -> AccessDecision {
         match change {
             AccessChange::PutCredential { name, role, brokers } => {
                 let before = self.credentials.get(&*name);
@@ -159,8 +158,7 @@ impl AccessTable {
                 Ok(self.new_settings(AccessSettings { mode, anonymous_reads, ..settings }))
             }
             AccessChange::SetBrokersKey(brokers_key) => {
-                let settings = self.settings.clone();
-                Ok(self.new_settings(AccessSettings { brokers_key, ..settings }))
+                Ok(self.new_settings(AccessSettings { brokers_key, ..self.settings }))
             }
         }
     }
@@ -169,12 +167,7 @@ impl AccessTable {
         (settings != self.settings).then_some(AccessWrite::Settings(settings))
     }
 
-    fn add(
-        &self,
-        index: Index,
-        credential: String,
-        proof: Proof,
-    ) -> Result<Option<AccessWrite>, AccessConflict> {
+    fn add(&self, index: Index, credential: String, proof: Proof) -> AccessDecision {
         let Some((name, before)) = self.credentials.get_key_value(&*credential) else {
             return Err(AccessConflict::UnknownCredential { name: credential });
         };
@@ -218,9 +211,7 @@ impl AccessTable {
         for label in credential.iter().flat_map(|after| after.proofs.keys()) {
             self.owners.insert(label.clone(), name.clone());
         }
-        let has_network =
-            |of: &Option<Arc<Credential>>| of.as_ref().is_some_and(|of| of.has_network());
-        if has_network(&before) || has_network(&credential) {
+        if before.iter().chain(&credential).any(|of| of.has_network()) {
             self.networks = self.derive_networks();
         }
         before

@@ -14,6 +14,7 @@ use std::io::{self, Read};
 use std::path::Path;
 use std::sync::Arc;
 
+use itertools::Itertools as _;
 use serde::{Deserialize, Serialize};
 use signpost_raft::disk::Disk;
 use signpost_raft::machine::{Index, NodeId};
@@ -153,16 +154,12 @@ impl Backup {
         if header.cluster_version > SUPPORTED_VERSION {
             return Err(BackupError::ClusterVersion(header.cluster_version));
         }
-        let mut failure = None;
-        let next = || frames.next_frame().map_err(|error| failure = Some(error)).ok().flatten();
-        let mut tables = RouteTables::new();
-        let restored = tables.restore(header.origin.index, &mut std::iter::from_fn(next).fuse());
+        let (mut tables, index) = (RouteTables::new(), header.origin.index);
+        let sections = std::iter::from_fn(|| frames.next_frame().transpose());
         // Damage also makes `restore` fail. So it is reported first.
-        if let Some(failure) = failure {
-            return Err(failure);
-        }
+        let restored = sections.process_results(|good| tables.restore(index, &mut good.fuse()))?;
         restored.map_err(BackupError::Content)?;
-        if tables.cluster_version() != header.cluster_version || header.origin.index > INDEX_MAX {
+        if tables.cluster_version() != header.cluster_version || index > INDEX_MAX {
             return Err(BackupError::Content("the header does not fit the tables".to_owned()));
         }
         Ok(Self { header, tables })

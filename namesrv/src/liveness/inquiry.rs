@@ -162,8 +162,7 @@ impl NameService {
 
         // If the broker listens, or its host is silent, the others can find nothing that changes this.
         let in_doubt = |of: &Suspect| matches!(of.dialled(here), None | Some(Dialled::Refused));
-        let (mut doubtful, clear): (Vec<Suspect>, Vec<Suspect>) =
-            suspects.into_iter().partition(in_doubt);
+        let (mut doubtful, clear): (Vec<_>, Vec<_>) = suspects.into_iter().partition(in_doubt);
         if doubtful.is_empty() {
             return clear;
         }
@@ -206,18 +205,16 @@ impl NameService {
         key: &BrokerKey,
         address: &str,
     ) -> Option<Index> {
-        let epoch = {
-            let view = self.published.load();
-            LiveBroker::stock(&view.tables, key).filter(|live| *live.address == *address)?.epoch
-        };
+        let epoch = LiveBroker::stock(&self.published.load().tables, key)
+            .filter(|live| live.address == address)?
+            .epoch;
         let deadline = Instant::now() + ANSWER_TIMEOUT;
         let members = self.log.status().members;
         let keys = std::slice::from_ref(key);
         let asked =
             members.iter().map(|member| self.ask_connection_states(member.id, keys, deadline));
         let answers = join_all(asked).await;
-        let is_connected =
-            answers.into_iter().flatten().any(|(of, _)| of == [ConnectionState::Open]);
+        let is_connected = answers.iter().flatten().any(|(of, _)| *of == [ConnectionState::Open]);
         (!is_connected).then_some(epoch)
     }
 }

@@ -39,6 +39,7 @@ mod report;
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, RandomState};
+use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
@@ -140,9 +141,7 @@ impl Liveness {
         let dialling = self.network.get().map_or(&Tcp as &dyn Network, AsRef::as_ref);
         match timeout(DIAL_TIMEOUT, dialling.dial(&address)).await {
             Ok(Ok(_connection)) => Dialled::Accepted,
-            Ok(Err(error)) if error.kind() == std::io::ErrorKind::ConnectionRefused => {
-                Dialled::Refused
-            }
+            Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => Dialled::Refused,
             Ok(Err(_)) | Err(_) => Dialled::Unanswered,
         }
     }

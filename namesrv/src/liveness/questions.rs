@@ -76,24 +76,20 @@ impl NameService {
     pub(crate) async fn probe(&self, probes: &[Probe]) -> Vec<Probed> {
         let found: Vec<(Probed, Option<SocketAddr>)> = {
             let (view, now) = (self.published.load(), Instant::now());
-            let find = |probe: &Probe| {
-                let live = LiveBroker::of(&view.tables, &probe.key);
-                let ages = self.liveness.connections().ages(&probe.key, live, now);
-                let address = live.filter(|of| of.epoch == probe.epoch).map(|of| of.address);
-                let may_dial = |socket: &SocketAddr| {
-                    probe.allowed_host == Some(socket.ip())
-                        || self.liveness.may_dial(&probe.key, socket.ip())
-                };
-                let registered = address.and_then(socket_of).filter(may_dial);
+            let find = |Probe { key, epoch, allowed_host }: &Probe| {
+                let live = LiveBroker::of(&view.tables, key);
+                let ages = self.liveness.connections().ages(key, live, now);
+                let address = live.filter(|of| of.epoch == *epoch).map(|of| of.address);
+                let may_dial = |ip| *allowed_host == Some(ip) || self.liveness.may_dial(key, ip);
+                let registered = address.and_then(socket_of).filter(|at| may_dial(at.ip()));
                 let at_listen_host = || {
-                    let listen_host =
-                        self.liveness.listen_host(&probe.key, probe.epoch).or(probe.allowed_host)?;
+                    let listen_host = self.liveness.listen_host(key, *epoch).or(*allowed_host)?;
                     Some(SocketAddr::new(listen_host, port_of(address?)?))
                 };
                 let socket =
                     registered.or_else(at_listen_host).filter(|at| self.is_one_host(at.ip()));
-                let is_closed_alone = socket.is_none()
-                    && self.liveness.connections().is_closed_alone(&probe.key, now);
+                let is_closed_alone =
+                    socket.is_none() && self.liveness.connections().is_closed_alone(key, now);
                 (Probed { is_closed_alone, ..ages }, socket)
             };
             probes.iter().map(find).collect()

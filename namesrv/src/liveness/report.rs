@@ -107,11 +107,10 @@ impl NameService {
                 // have been to a replica that is down. A registration over HTTP is judged by its own presence alone.
                 let stock = LiveBroker::stock(&view.tables, key);
                 let own = LiveBroker::of(&view.tables, key).filter(|live| live.epoch == *renewed);
-                if let Some(live) = stock.filter(|live| live.epoch >= *renewed).or(own) {
-                    match is_indirect {
-                        true => disconnected.add_indirect(key, live.epoch, now),
-                        false => disconnected.add(key, live.epoch, now),
-                    }
+                match stock.filter(|live| live.epoch >= *renewed).or(own) {
+                    Some(live) if is_indirect => disconnected.add_indirect(key, live.epoch, now),
+                    Some(live) => disconnected.add(key, live.epoch, now),
+                    None => {}
                 }
             }
         }

@@ -29,13 +29,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::Router;
+use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, HeaderValue, Method, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::any;
 
 use self::actions::ConsoleAction;
-use self::layout::PageError;
+use self::layout::{PageError, PageResult};
 use self::logins::Logins;
 use self::page_request::PageRequest;
 use self::pages::Section;
@@ -157,17 +158,15 @@ async fn answer(api: Api, console: Arc<Console>, row: ConsolePath, request: Requ
         return ([(header::ALLOW, methods)], HttpError::Method).into_response();
     }
     let mut request = PageRequest::new(api, console, row, head);
-    let answered = match request.read_fields(body).await {
-        Ok(()) => serve(&request, target).await,
-        Err(refusal) => Err(refusal),
-    };
+    let answered = serve(&mut request, target, body).await;
     let mut response = answered.unwrap_or_else(|refusal| refusal.answer(&request));
     guards::protect(response.headers_mut());
     response
 }
 
 /// Admits the visitor, and serves the page. Nothing is served in any other way.
-async fn serve(request: &PageRequest, target: Target) -> Result<Response, PageError> {
+async fn serve(request: &mut PageRequest, target: Target, body: Body) -> PageResult<Response> {
+    request.read_fields(body).await?;
     if request.is_post() || target == Target::Login {
         guards::check_host(request)?;
     }

@@ -134,8 +134,7 @@ pub(super) struct Fields(BTreeMap<String, String>);
 
 impl Fields {
     fn parse(encoded: &[u8]) -> Result<Self, ServiceError> {
-        let too_large =
-            |what: String, limit: usize| ServiceError::TooLarge { what, limit: limit as u64 };
+        let too_large = |what, limit: usize| ServiceError::TooLarge { what, limit: limit as u64 };
         if encoded.len() > FORM_BYTES_MAX {
             return Err(too_large("the form, in bytes,".to_owned(), FORM_BYTES_MAX));
         }

@@ -63,11 +63,7 @@ impl ConnectionTable {
 
     /// What the connections to this replica say about a broker. A connection counts for a registration that it has
     /// renewed, and for the address that was registered on it, but not for a process at another address.
-    pub(crate) fn state_of(
-        &self,
-        key: &BrokerKey,
-        live: Option<LiveBroker<'_>>,
-    ) -> ConnectionState {
+    pub(crate) fn state_of(&self, key: &BrokerKey, live: Option<LiveBroker>) -> ConnectionState {
         let unseen = ConnectionState::NoConnection { since: self.since };
         let Some(history) = self.brokers.get(key) else { return unseen };
         if self.current_connections(key, history, live).next().is_some() {
@@ -82,15 +78,12 @@ impl ConnectionTable {
 
     /// Whether this broker may be behind a load balancer, and its last connection was closed alone (module `origins`).
     pub(crate) fn is_closed_alone(&self, key: &BrokerKey, now: Instant) -> bool {
-        let without_listen_host =
-            |key: &BrokerKey| self.brokers.get(key).filter(|of| of.listen_host.is_none());
+        let without_host = |key| self.brokers.get(key).filter(|of| of.listen_host.is_none());
         let may_be_proxied = |id: ConnectionId| {
             let open = self.connections.get(&id);
-            open.is_some_and(|open| {
-                open.brokers.keys().all(|key| without_listen_host(key).is_some())
-            })
+            open.is_some_and(|open| open.brokers.keys().all(|key| without_host(key).is_some()))
         };
-        let ended = without_listen_host(key).and_then(|history| history.ended);
+        let ended = without_host(key).and_then(|history| history.ended);
         ended.is_some_and(|ended| self.origins.is_closed_alone(ended.last, now, may_be_proxied))
     }
 
@@ -127,8 +120,7 @@ impl ConnectionTable {
     /// The brokers that have connected after this cursor, at most `max`.
     pub(crate) fn connected(&self, after: ChangeCursor, max: usize) -> Connected {
         let after = if after.process == self.cursor.process { after.change } else { 0 };
-        let mut news: Vec<(&BrokerKey, &ConnectionHistory)> =
-            self.brokers.iter().filter(|(_, history)| history.change > after).collect();
+        let mut news: Vec<_> = self.brokers.iter().filter(|(_, of)| of.change > after).collect();
         let mut upto = self.cursor;
         if news.len() > max {
             news.sort_by_key(|(_, history)| history.change);
@@ -225,8 +217,7 @@ impl ConnectionTable {
         let history = self.brokers.get(key)?;
         let connection = self.connections.get_mut(&id)?;
         let broker = connection.brokers.get_mut(key)?;
-        let is_due =
-            broker.last_probed.is_none_or(|last_probed| now >= last_probed + HOST_PROBE_INTERVAL);
+        let is_due = broker.last_probed.is_none_or(|last| now >= last + HOST_PROBE_INTERVAL);
         if history.listen_host.is_some() || !is_due {
             return None;
         }

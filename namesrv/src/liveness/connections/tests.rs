@@ -105,13 +105,10 @@ fn a_connection_is_open_before_anything_was_acknowledged_and_leaves_nothing_then
 
 #[test]
 fn a_lost_connection_is_reported_once_and_to_each_new_leader_however_it_ended() {
-    for by_broker in [true, false] {
+    let ends = [(true, ClosedByBroker { epoch: 50 }), (false, ClosedOtherwise { epoch: 50 })];
+    for (by_broker, ended) in ends {
         let mut scene = TableScene::joined(50);
         assert!(scene.table.ended(1, by_broker, None));
-        let ended = match by_broker {
-            true => ClosedByBroker { epoch: 50 },
-            false => ClosedOtherwise { epoch: 50 },
-        };
         assert_eq!(scene.state(), ended);
         assert_eq!(scene.unreported(), [50]);
         assert!(scene.unreported().is_empty());

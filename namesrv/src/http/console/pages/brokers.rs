@@ -24,9 +24,8 @@ pub(super) async fn page(request: &PageRequest, caller: &AdmittedCaller) -> Page
     let (view, warning) = request.tables().await?;
     let (tables, wanted) = (&view.tables, request.fields.text("q"));
     let found = tables.registrations().filter(|live| {
-        [&*live.key.name, &*live.key.cluster, &*live.address]
-            .iter()
-            .any(|text| is_found(text, wanted))
+        let texts = [&*live.key.name, &*live.key.cluster, &*live.address];
+        texts.iter().any(|text| is_found(text, wanted))
     });
     let paged = Paged::of(found, ROWS, &request.fields)?;
     let keys = paged.rows.iter().map(|live| BrokerKey::clone(&live.key)).collect();
