@@ -40,11 +40,9 @@ pub(crate) async fn transfer(
     core.raft.trigger().transfer_leader(to).await.map_err(|_| MemberError::Stopped)?;
     let mut status = core.status.subscribe();
     let other = |status: &Status| status.leader.filter(|leader| *leader != status.node_id);
-    match timeout_at(deadline, status.wait_for(|status| other(status).is_some())).await {
-        Ok(Ok(status)) => other(&status).ok_or(MemberError::Stopped),
-        Ok(Err(_)) => Err(MemberError::Stopped),
-        Err(_) => Err(MemberError::Unknown("it has not taken over in time".into())),
-    }
+    let waited = timeout_at(deadline, status.wait_for(|status| other(status).is_some())).await;
+    let seen = waited.map_err(|_| MemberError::Unknown("it has not taken over in time".into()))?;
+    seen.ok().and_then(|status| other(&status)).ok_or(MemberError::Stopped)
 }
 
 /// Of the other voters that answer now, the one with the longest log. `None` also if this replica does not lead.

@@ -284,18 +284,16 @@ pub(super) async fn serve(mut frames: Frames, from: NodeId, core: &Arc<Core>) ->
                     uncounted.push(async move { (id, respond(request, from, core).await) });
                     continue;
                 }
-                match permits.clone().try_acquire_owned() {
-                    Ok(permit) => {
-                        let (core, responses) = (Arc::clone(core), responses.clone());
-                        core.serving.clone().spawn(async move {
-                            let response = respond(request, from, &core).await;
-                            responses.send((id, response)).await.ok();
-                            drop(permit);
-                        });
-                        continue;
-                    }
-                    Err(_) => (id, PeerResponse::Overloaded),
+                if let Ok(permit) = permits.clone().try_acquire_owned() {
+                    let (core, responses) = (Arc::clone(core), responses.clone());
+                    core.serving.clone().spawn(async move {
+                        let response = respond(request, from, &core).await;
+                        responses.send((id, response)).await.ok();
+                        drop(permit);
+                    });
+                    continue;
                 }
+                (id, PeerResponse::Overloaded)
             }
         };
         frames.answer(id, &response).await?;
