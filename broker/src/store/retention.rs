@@ -95,14 +95,14 @@ impl Store {
         if let Some(last) = old[..cleaned.expired].last() {
             self.drop_before(*last)?;
         }
-        let mut used = self.reader.stats().disk_used_ratio;
+        let mut used = self.reserve_and_measure();
         for segment in old[cleaned.expired..].iter().take(FORCED_MAX) {
             if used <= clean_above {
                 break;
             }
             self.drop_before(*segment)?;
             cleaned.forced += 1;
-            used = self.reader.stats().disk_used_ratio;
+            used = self.reserve_and_measure();
         }
         cleaned.refusing = used > refuse_above;
         let percent = if cleaned.refusing { (used * 100.0).round().max(1.0) } else { 0.0 };
@@ -116,18 +116,19 @@ impl Store {
             let Cleaned { expired, forced, .. } = cleaned;
             tracing::info!(expired, forced, used, "removed the oldest segments");
         }
-        self.reserve_room().unwrap_or_else(|error| tracing::warn!(%error, "no room is reserved"));
         Ok(cleaned)
     }
 
-    fn reserve_room(&self) -> io::Result<()> {
+    /// Restores the reserve, and returns the used share of the disk with it.
+    fn reserve_and_measure(&self) -> f64 {
         let disk = &self.reader.0.derived.files.disk;
         // A checkpoint may begin an index file, however small the segments are. In a broker this is 16 MiB.
         let bytes = 32 * u64::from(self.options.index_entries);
-        if disk.list(RESERVE_DIRECTORY)? != [(0, bytes)] {
-            disk.create(RESERVE_DIRECTORY, 0, Space::Reserved(bytes))?;
+        let exists = disk.list(RESERVE_DIRECTORY).is_ok_and(|files| files == [(0, bytes)]);
+        if !exists && let Err(error) = disk.create(RESERVE_DIRECTORY, 0, Space::Reserved(bytes)) {
+            tracing::warn!(%error, "no room is reserved");
         }
-        Ok(())
+        self.reader.stats().disk_used_ratio
     }
 
     /// Notes which segments are full, so that their age begins now at the latest; see [`Self::clean`]. This blocks the

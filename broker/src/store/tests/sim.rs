@@ -37,6 +37,7 @@ pub(super) struct SimState {
     pub(super) syncs: u64,
     /// Syncs of files in directories that begin so do nothing.
     pub(super) ignored_syncs: Option<&'static str>,
+    /// The used share of the disk. The reserve is a tenth of it.
     pub(super) used_ratio: f64,
 }
 
@@ -217,7 +218,8 @@ impl Disk for SimDisk {
     }
 
     fn used_ratio(&self) -> io::Result<f64> {
-        Ok(self.state().used_ratio)
+        let share = if self.files("reserve").is_empty() { 0.9 } else { 1.0 };
+        Ok(self.state().used_ratio * share)
     }
 }
 
