@@ -32,15 +32,11 @@ const FORBIDDEN: [&str; 9] = [
 /// Whether a name is legal: letters, digits, `%`, `|`, `-`, `_`, at most 127 bytes. The error continues a sentence
 /// that begins with the name's role.
 pub(crate) fn check(name: &str) -> Result<(), String> {
-    if name.is_empty() {
-        return Err("must not be empty".to_owned());
-    }
-    if name.len() > MAX_TOPIC_BYTES {
-        return Err(format!("must have at most {MAX_TOPIC_BYTES} bytes, it has {}", name.len()));
-    }
-    match has_legal_characters(name) {
-        true => Ok(()),
-        false => Err("may contain only letters, digits, %, |, - and _".to_owned()),
+    match name.len() {
+        0 => Err("must not be empty".to_owned()),
+        1..=MAX_TOPIC_BYTES if has_legal_characters(name) => Ok(()),
+        1..=MAX_TOPIC_BYTES => Err("may contain only letters, digits, %, |, - and _".to_owned()),
+        bytes => Err(format!("must have at most {MAX_TOPIC_BYTES} bytes, it has {bytes}")),
     }
 }
 

@@ -9,7 +9,6 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use crate::name_cluster::{PendingTopicChanges, RouteAnswer};
-use crate::names;
 use crate::refused::Refused;
 use crate::service::Service;
 use crate::topic_changes::LogPosition;
@@ -118,8 +117,6 @@ impl Service {
         topic: &str,
         todo: TopicTodo,
     ) -> Result<(), Refused> {
-        names::check_topic(topic)?;
-        self.refuse_system_topic(topic)?;
         if let Some(index) = todo.delete {
             self.drop_topic(topic, Some(LogPosition { cluster, index }), Instant::now()).await?;
         }

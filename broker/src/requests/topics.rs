@@ -120,9 +120,12 @@ impl Service {
     /// topic that is created under that name later.
     pub(super) async fn delete_topic(self: Arc<Self>, request: RemotingCommand) -> Answer {
         let name = TopicHeader::from_ext(&request.ext)?.topic;
-        self.check_changeable(&name)?;
-        self.drop_topic(&name, LogPosition::of(&request.ext), Instant::now() + LISTED_WITHIN)
-            .await?;
+        let position = LogPosition::of(&request.ext);
+        if position.is_none() {
+            names::check_topic(&name)?;
+        }
+        self.may_change()?;
+        self.drop_topic(&name, position, Instant::now() + LISTED_WITHIN).await?;
         Ok(done())
     }
 
@@ -135,7 +138,9 @@ impl Service {
         attributes: &str,
         position: Option<LogPosition<'_>>,
     ) -> Result<(), Refused> {
-        self.check_changeable(name)?;
+        names::check_topic(name)?;
+        self.may_change()?;
+        self.refuse_system_topic(name)?;
         // The name cluster has the same limits. With narrower ones, a change could stay pending for ever.
         for (field, value, max) in [
             ("readQueueNums", topic.read_queue_nums, QUEUES_MAX),
@@ -186,8 +191,10 @@ impl Service {
         position: Option<LogPosition<'_>>,
         listed_by: Instant,
     ) -> Result<(), Refused> {
+        self.refuse_system_topic(name)?;
         let mut changes = self.topic_changes.lock().await;
-        if changes.is_late(name, position) {
+        // The name cluster accepts more names than a broker. No such topic is here, so its deletion is done.
+        if changes.is_late(name, position) || names::check(name).is_err() {
             return Ok(());
         }
         if let Some(position) = position {
@@ -239,13 +246,7 @@ impl Service {
         Err(Refused::new(response::SERVICE_NOT_AVAILABLE, text))
     }
 
-    fn check_changeable(&self, topic: &str) -> Result<(), Refused> {
-        names::check_topic(topic)?;
-        self.may_change()?;
-        self.refuse_system_topic(topic)
-    }
-
-    pub(super) fn refuse_system_topic(&self, topic: &str) -> Result<(), Refused> {
+    fn refuse_system_topic(&self, topic: &str) -> Result<(), Refused> {
         if topics::is_system(topic, &self.config) {
             let text = format!("The topic[{topic}] is conflict with system topic.");
             return Err(Refused::system(text));

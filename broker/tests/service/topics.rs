@@ -32,7 +32,9 @@ fn route(queues: i32) -> String {
 #[tokio::test]
 async fn a_deleted_topic_stays_deleted_and_one_made_anew_begins_empty() {
     let stage = Stage::with_messages("T", 0, &["old"]).await;
-    assert_eq!(stage.client("c").call(215, &at("5", &[("topic", "T")])).await.code, 0);
+    for name in ["T", "not.legal", &"too-long".repeat(20)] {
+        assert_eq!(stage.client("c").call(215, &at("5", &[("topic", name)])).await.code, 0);
+    }
     let stage = stage.restart(&[]).await;
     stage.names.until_registered(2).await;
     assert!(!stage.names.asked().registrations[1].topics.contains_key("T"));
