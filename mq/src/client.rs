@@ -1,6 +1,5 @@
 //! [`Client`]: where routes come from, and how brokers are reached.
 
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -59,18 +58,13 @@ pub(crate) enum Names {
 
 /// The way to one RocketMQ installation. Clones are cheap. Each producer and consumer that it makes has its own
 /// connections to brokers, and lives on without it.
-#[derive(Clone)]
+#[derive(derive_more::Debug, Clone)]
+#[debug("Client {{ .. }}")]
 pub struct Client {
     pub(crate) names: Names,
     pub(crate) timeout: Duration,
     connections: ClientOptions,
     key: Option<Arc<SigningKey>>,
-}
-
-impl fmt::Debug for Client {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Client").finish_non_exhaustive()
-    }
 }
 
 /// Connects with the default [`Options`]: see [`Client::connect`].

@@ -13,7 +13,6 @@
 //! one. Source: RocketMQ `CheckForbiddenHook`, `SendMessageHook`, `RPCHook`.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::Arc;
 
 use signpost_remoting::{RemotingCommand, SigningKey};
@@ -155,7 +154,8 @@ impl RpcHook for SigningKey {
 }
 
 /// A producer's hooks.
-#[derive(Clone, Default)]
+#[derive(derive_more::Debug, Clone, Default)]
+#[debug("Hooks({:?})", [check_forbidden.len(), send_message.len(), rpc.len()])]
 pub struct Hooks {
     /// Hooks that may refuse a send.
     pub check_forbidden: Vec<Arc<dyn CheckForbiddenHook>>,
@@ -163,14 +163,6 @@ pub struct Hooks {
     pub send_message: Vec<Arc<dyn SendMessageHook>>,
     /// Hooks that get each request.
     pub rpc: Vec<Arc<dyn RpcHook>>,
-}
-
-impl fmt::Debug for Hooks {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { check_forbidden, send_message, rpc } = self;
-        let counts = [check_forbidden.len(), send_message.len(), rpc.len()];
-        write!(f, "Hooks({counts:?})")
-    }
 }
 
 impl Hooks {

@@ -1,8 +1,7 @@
 //! The types that openraft is set up with here, and short names for those it derives from them.
 
-use std::fmt;
-
 use bytes::Bytes;
+use derive_more::Display;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -27,21 +26,11 @@ pub(crate) type Runtime =
     openraft_rt::deterministic_rng::DeterministicRng<openraft_rt_tokio::TokioRuntime>;
 
 /// An encoded command of the machine. It is cheap to clone.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(derive_more::Debug, Display, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
+#[display("{} bytes", _0.len())]
+#[debug("Payload({self})")]
 pub(crate) struct Payload(pub(crate) Bytes);
-
-impl fmt::Debug for Payload {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "Payload({} bytes)", self.0.len())
-    }
-}
-
-impl fmt::Display for Payload {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "{} bytes", self.0.len())
-    }
-}
 
 /// An encoded outcome of the machine. It is empty for entries without a command.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]

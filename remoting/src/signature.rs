@@ -6,8 +6,6 @@
 //!
 //! Source: RocketMQ `AclClientRPCHook`, `AclUtils`, `AclSigner`.
 
-use std::fmt;
-
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use ring::hmac;
@@ -25,7 +23,8 @@ const SIGNATURE: &str = "Signature";
 const UNSIGNED_FIELDS: [&[&str]; 2] = [&["__ZONE_MODE", "__ZONE_NAME"], &["SecurityToken"]];
 
 /// An access key and its secret, with which requests are signed and signatures are verified.
-#[derive(Clone)]
+#[derive(derive_more::Debug, Clone)]
+#[debug("SigningKey({access_key:?}, secret)")]
 pub struct SigningKey {
     access_key: String,
     secret: hmac::Key,
@@ -78,12 +77,6 @@ impl SigningKey {
         }
         covered.update(&request.body);
         STANDARD.encode(covered.sign())
-    }
-}
-
-impl fmt::Debug for SigningKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "SigningKey({:?}, secret)", self.access_key)
     }
 }
 

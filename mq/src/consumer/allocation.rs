@@ -5,7 +5,6 @@
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::Arc;
 
 use signpost_producer::MessageQueue;
@@ -15,7 +14,7 @@ use signpost_producer::MessageQueue;
 pub type AllocationFn = dyn Fn(&str, &[String], &[MessageQueue]) -> Vec<MessageQueue> + Send + Sync;
 
 /// How the members of a group share the queues of a topic. All members must use the same.
-#[derive(Clone, Default)]
+#[derive(derive_more::Debug, Clone, Default)]
 #[non_exhaustive]
 pub enum Allocation {
     /// Each member gets a run of neighbouring queues (`AllocateMessageQueueAveragely`).
@@ -32,19 +31,7 @@ pub enum Allocation {
     /// (`AllocateMessageQueueByMachineRoom`).
     MachineRoom(Vec<String>),
     /// A function decides, for the group's retry topic too. It stands for `AllocateMessageQueueByConfig` and others.
-    Custom(Arc<AllocationFn>),
-}
-
-impl fmt::Debug for Allocation {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Average => f.write_str("Average"),
-            Self::Circle => f.write_str("Circle"),
-            Self::ConsistentHash { virtual_nodes } => write!(f, "ConsistentHash({virtual_nodes})"),
-            Self::MachineRoom(rooms) => write!(f, "MachineRoom({rooms:?})"),
-            Self::Custom(_) => f.write_str("Custom"),
-        }
-    }
+    Custom(#[debug(skip)] Arc<AllocationFn>),
 }
 
 impl Allocation {

@@ -1,6 +1,5 @@
 //! [`Delivery`]: a message that waits for its outcome.
 
-use std::fmt;
 use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,18 +19,14 @@ const NOT_TAKEN_PAUSE: Duration = Duration::from_secs(5);
 
 /// A message that the group's progress waits for. It can be moved to any task or thread. Dropping it, as a panic or a
 /// `?` does, is the same as [`Delivery::retry`].
+#[derive(derive_more::Debug)]
 #[must_use = "a message that is not acknowledged is delivered again"]
+#[debug("Delivery({:?})", **self)]
 pub struct Delivery {
     held: Arc<HeldQueue>,
     ticket: Ticket,
     /// It is taken out when the outcome is known.
     message: Option<Received>,
-}
-
-impl fmt::Debug for Delivery {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Delivery").field(&**self).finish()
-    }
 }
 
 impl Deref for Delivery {

@@ -25,17 +25,13 @@ const SLOW_MESSAGES: u32 = 32;
 /// A member of a consumer group: see [`Client::consumer`](crate::Client::consumer). It outlasts failures of brokers and
 /// of the name service, and logs them with `tracing`. When it is dropped, it does in the background what
 /// [`Consumer::close`] does.
+#[derive(derive_more::Debug)]
+#[debug("Consumer({:?})", shared.settings)]
 pub struct Consumer {
     shared: Arc<Shared>,
     inbox: Arc<Inbox>,
     stop: DropGuard,
     task: JoinHandle<Result<(), Error>>,
-}
-
-impl fmt::Debug for Consumer {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Consumer").field(&self.shared.settings).finish()
-    }
 }
 
 impl Consumer {

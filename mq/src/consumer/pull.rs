@@ -1,7 +1,6 @@
 //! [`PullConsumer`]: reads the queues that the program chooses.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,6 +20,8 @@ use crate::topics::readable;
 /// Reads the queues that it is assigned, each in its order, and stores progress only when it is told to: see
 /// [`ConsumerBuilder::start_pull`](super::ConsumerBuilder::start_pull). It is no member of its group, so nothing keeps
 /// another consumer from reading the same queue. Dropping it stores nothing.
+#[derive(derive_more::Debug)]
+#[debug("PullConsumer({:?})", shared.settings)]
 pub struct PullConsumer {
     shared: Arc<Shared>,
     inbox: Inbox,
@@ -28,12 +29,6 @@ pub struct PullConsumer {
     /// The topics whose routes may be watched, including those of former and of failed assignments.
     watched: BTreeSet<String>,
     _ends_readers: DropGuard,
-}
-
-impl fmt::Debug for PullConsumer {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("PullConsumer").field(&self.shared.settings).finish()
-    }
 }
 
 impl PullConsumer {

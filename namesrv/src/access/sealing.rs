@@ -1,7 +1,6 @@
 //! Signing secrets are encrypted before they enter the log, with a key that every replica has in a file. So neither the
 //! log nor a snapshot nor a backup gives one away.
 
-use std::fmt::{self, Debug, Formatter};
 use std::fs::File;
 use std::io::Read as _;
 use std::path::Path;
@@ -20,7 +19,8 @@ const FILE_BYTES_MAX: u64 = 4096;
 
 /// A secret in plain text. Unlike the type of the HTTP API, it cannot be encoded: so no log entry, and no call between
 /// replicas, can hold one.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(derive_more::Debug, Clone, PartialEq, Eq)]
+#[debug("Secret(..)")]
 pub(crate) struct Secret(String);
 
 impl Secret {
@@ -30,14 +30,9 @@ impl Secret {
     }
 }
 
-impl Debug for Secret {
-    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        f.write_str("Secret(..)")
-    }
-}
-
 /// An encrypted secret: the nonce, the ciphertext and its tag.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(derive_more::Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[debug("SealedSecret(..)")]
 pub struct SealedSecret(Vec<u8>);
 
 impl From<Vec<u8>> for SealedSecret {
@@ -46,20 +41,10 @@ impl From<Vec<u8>> for SealedSecret {
     }
 }
 
-impl Debug for SealedSecret {
-    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        f.write_str("SealedSecret(..)")
-    }
-}
-
 /// The cluster's key for signing secrets.
+#[derive(derive_more::Debug)]
+#[debug("SecretsKey(..)")]
 pub(crate) struct SecretsKey(LessSafeKey);
-
-impl Debug for SecretsKey {
-    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        f.write_str("SecretsKey(..)")
-    }
-}
 
 impl SecretsKey {
     /// Reads the key from a file.

@@ -37,15 +37,11 @@ impl Storage {
 /// Returns the storage's figures; None where there is no storage.
 pub(super) type AskStorage = Box<dyn Fn() -> Option<Storage> + Send + Sync>;
 
+#[derive(derive_more::Debug)]
+#[debug("ReplicaMetrics")]
 pub(super) struct ReplicaMetrics {
     pub(super) service: Arc<NameService>,
     pub(super) storage: AskStorage,
-}
-
-impl fmt::Debug for ReplicaMetrics {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("ReplicaMetrics")
-    }
 }
 
 impl Collector for ReplicaMetrics {

@@ -18,7 +18,6 @@ mod pending_calls;
 mod time_limits;
 mod wake_flag;
 
-use std::fmt;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -147,7 +146,8 @@ impl Default for ConnectionLimits {
 }
 
 /// A handle of one connection. Clones stand for the same connection.
-#[derive(Clone)]
+#[derive(derive_more::Debug, Clone)]
+#[debug("Connection({} with {})", _0.id, _0.peer)]
 pub struct Connection(Arc<ConnectionState>);
 
 struct ConnectionState {
@@ -301,11 +301,5 @@ impl Connection {
 
     pub(crate) fn received_bytes(&self) -> u64 {
         self.0.received_bytes.load(Ordering::Relaxed)
-    }
-}
-
-impl fmt::Debug for Connection {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Connection({} with {})", self.0.id, self.0.peer)
     }
 }
