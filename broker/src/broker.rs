@@ -236,6 +236,8 @@ fn open(
     // A member of a group does this when it becomes the master.
     if config.replicate.is_none() {
         schedule.limit_progress(&store.reader())?;
+        offsets.limit(&store.reader());
+        offsets.write();
     }
     let log_start = store.reader().stats().log_start;
     let deletions = Deletions::open(file("deletedTopics.json"), log_start, recovery.end_offset)?;

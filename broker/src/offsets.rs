@@ -19,6 +19,7 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use crate::refused::Refused;
+use crate::store::read::Reader;
 use crate::table_file::{self, TableVersion};
 
 /// Offsets that nobody waits for are on disk after at most this. RocketMQ: 5 s.
@@ -211,7 +212,8 @@ impl Offsets {
         }
     }
 
-    fn write(&self) {
+    /// Writes the file if it is outdated. Once [`Self::run`] has begun, nothing else may call this.
+    pub(crate) fn write(&self) {
         let (text, waiting) = {
             let mut state = self.state.lock();
             let text = std::mem::take(&mut state.dirty).then(|| serde_json::to_vec(&state.table));
@@ -248,27 +250,30 @@ impl Offsets {
         json::standard(&Versioned { data_version: TableVersion::default(), table })
     }
 
-    /// Takes over a master's table, unless offsets were forgotten since it was asked for: it may still hold them.
-    pub(crate) fn replace(&self, table: OffsetTable, forgotten: u64) {
+    /// Takes over a master's table, unless offsets were forgotten or reset since it was asked for: it may undo that.
+    pub(crate) fn replace(&self, table: OffsetTable, generation: u64) {
         let mut state = self.state.lock();
-        if state.forgotten == forgotten && state.table != table {
+        if state.generation == generation && state.table != table {
             self.has_resets.store(!table.resets.is_empty(), Ordering::Release);
             state.count = table.offset_table.values().map(BTreeMap::len).sum();
             (state.table, state.dirty) = (table, true);
         }
     }
 
-    /// Lowers each offset to the end of its queue, which `next` returns for a topic and a queue.
-    pub(crate) fn limit(&self, next: impl Fn(&str, i32) -> i64) {
-        let state = &mut *self.state.lock();
-        for (key, queues) in &mut state.table.offset_table {
+    /// Lowers each offset and reset to the end of its queue, and returns whether any was beyond it. That must be on disk
+    /// before the queue grows: after a crash the former offset would look right.
+    pub(crate) fn limit(&self, reader: &Reader) -> bool {
+        let (state, mut is_lowered) = (&mut *self.state.lock(), false);
+        for (key, queues) in state.table.offset_table.iter_mut().chain(&mut state.table.resets) {
             let topic = key.split_once(SEPARATOR).map_or("", |(topic, _)| topic);
             for (queue_id, offset) in queues {
-                let end = next(topic, *queue_id);
-                state.dirty |= *offset > end;
+                let end = reader.stored_bounds(topic, *queue_id).max_offset;
+                is_lowered |= *offset > end;
                 *offset = end.min(*offset);
             }
         }
+        state.dirty |= is_lowered;
+        is_lowered
     }
 }
 

@@ -90,7 +90,10 @@ impl Service {
             }
         }
         // With `--replicate async` the former master may have had more. Its offsets would skip new messages.
-        self.offsets.limit(|topic, queue_id| self.reader.stored_bounds(topic, queue_id).max_offset);
+        if self.offsets.limit(&self.reader) {
+            // A write that fails is logged and repeated.
+            let _ = self.offsets.flushed().await;
+        }
         let service = self.clone();
         self.tasks.spawn_blocking(move || service.schedule.limit_progress(&service.reader)).await?
     }

@@ -1,12 +1,13 @@
 //! Consumer groups: who is in them, who is told, how far they are, which queues they hold.
 
+use std::path::Path;
 use std::time::Duration;
 
 use signpost_remoting::RemotingCommand;
 use signpost_remoting::body::consumers::ConsumerIds;
 use signpost_testkit::requests::command;
 
-use crate::support::{Asked, Peer, Stage, soon, text};
+use crate::support::{Asked, Peer, Stage, soon, text, topic_fields};
 
 async fn ids(consumer: &Peer) -> Vec<String> {
     let answer = consumer.show(38, &[("consumerGroup", &consumer.group)]).await;
@@ -58,7 +59,8 @@ async fn offsets_are_kept_and_an_answered_one_survives_a_crash() {
     assert_eq!((young.code, young.ext.get("offset")), (0, Some("0")));
     let strict = [&query[..], &[("setZeroIfNotFound", "false")]].concat();
     assert_eq!(consumer.call(14, &strict).await.code, 22);
-    assert_eq!(consumer.commit("T", "1", "1").await, 0);
+    assert_eq!(consumer.commit("T", "1", "9").await, 0);
+    assert_eq!(consumer.progress("T", "1").await, "3", "the queue ends there");
     assert_eq!(consumer.commit("T", "1", "2").await, 0);
     assert_eq!(consumer.progress("T", "1").await, "2");
     assert_eq!(consumer.commit("T", "1", "-1").await, 1);
@@ -77,6 +79,19 @@ async fn offsets_are_kept_and_an_answered_one_survives_a_crash() {
     soon("it has arrived", async || consumer.progress("T", "1").await == "3").await;
     let stage = stage.restart(&[]).await;
     assert_eq!(stage.client("c").progress("T", "1").await, "3");
+}
+
+#[tokio::test]
+async fn a_start_lowers_offsets_and_resets_to_the_end_of_their_queue() {
+    // A power cut with `--flush async` may leave such a table.
+    let table = r#"{"offsetTable":{"T@g":{"0":2}},"resets":{"T@g":{"0":2}}}"#;
+    let write = |data: &Path| std::fs::write(data.join("consumerOffset.json"), table).unwrap();
+    let stage = Stage::with_messages("T", 0, &["old"]).await.restart_after(write, &[]).await;
+    stage.producer().store("T", 0, &["new"]).await;
+    let stage = stage.crash().await;
+    let consumer = stage.consumer(&["T"]).await;
+    assert_eq!(consumer.progress("T", "0").await, "1");
+    assert_eq!(consumer.pull("T", 0, 1).await.bodies(), ["new"]);
 }
 
 #[tokio::test]
