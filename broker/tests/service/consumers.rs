@@ -107,7 +107,7 @@ async fn ordered_consumers_share_queues_by_locks() {
 }
 
 #[tokio::test]
-async fn invented_queues_and_long_ids_do_not_fill_the_table_of_locks() {
+async fn invented_names_and_long_ids_do_not_fill_the_table_of_locks() {
     let stage = Stage::with_messages("T", 0, &["x"]).await;
     let client = stage.client("c");
     let none = r#"{"lockOKMQSet":[]}"#;
@@ -115,6 +115,12 @@ async fn invented_queues_and_long_ids_do_not_fill_the_table_of_locks() {
     let elsewhere = r#"{"clientId":"c","consumerGroup":"g","mqSet":[{"brokerName":"other","queueId":0,"topic":"T"}]}"#;
     assert_eq!(text(&client.post(41, elsewhere).await), none);
     assert_eq!(stage.client(&"c".repeat(1025)).lock(41, "T", &[0]).await.code, 1);
+    client.show(17, &topic_fields("Wide", "1000", "6")).await;
+    for number in 0..100 {
+        let invented = Peer::new(&stage.broker, &format!("g{number}"), "c");
+        assert_eq!(invented.lock(41, "Wide", &Vec::from_iter(0..1000)).await.code, 0);
+    }
+    assert_ne!(text(&stage.consumer(&["T"]).await.lock(41, "T", &[0]).await), none);
 }
 
 #[tokio::test]
