@@ -45,8 +45,8 @@ pub(crate) struct OffsetTable {
 struct OffsetsState {
     table: OffsetTable,
     count: usize,
-    /// How often offsets were forgotten.
-    forgotten: u64,
+    /// How often offsets were forgotten or reset.
+    generation: u64,
     dirty: bool,
     waiting: Vec<oneshot::Sender<Result<(), String>>>,
 }
@@ -145,6 +145,7 @@ impl Offsets {
             state.set(key(topic, group), *queue_id, *offset)?;
             let resets = state.table.resets.entry(key(topic, group)).or_default();
             resets.insert(*queue_id, *offset);
+            state.generation += 1;
             state.dirty = true;
             self.has_resets.store(true, Ordering::Release);
         }
@@ -194,7 +195,7 @@ impl Offsets {
             });
         }
         state.count = state.table.offset_table.values().map(BTreeMap::len).sum();
-        state.forgotten += 1;
+        state.generation += 1;
         state.dirty = true;
     }
 
@@ -231,9 +232,9 @@ impl Offsets {
         }
     }
 
-    /// How often offsets were forgotten.
-    pub(crate) fn forgotten(&self) -> u64 {
-        self.state.lock().forgotten
+    /// How often offsets were forgotten or reset.
+    pub(crate) fn generation(&self) -> u64 {
+        self.state.lock().generation
     }
 
     /// All offsets as JSON, for a slave.
@@ -289,7 +290,9 @@ mod tests {
         let task = tokio::spawn(offsets.clone().run(CancellationToken::new()));
         offsets.commit("g", "T", 0, 5).unwrap();
         assert_eq!(offsets.take_reset("g", "T", 0), None);
+        let before = offsets.generation();
         offsets.reset("g", "T", &BTreeMap::from([(0, 2), (1, 0)])).unwrap();
+        offsets.replace(OffsetTable::default(), before);
         offsets.flushed().await.unwrap();
         task.abort();
         let offsets = Offsets::open(path).unwrap();

@@ -1,8 +1,8 @@
 //! Topics, consumer groups, offsets and the progress of delayed messages go from the master to its slaves.
 //!
 //! A slave asks for all of them again and again, as RocketMQ's do (21, 201, 43, 45). That alone would lose what changed
-//! just before a failover. So our master also writes each change of a topic or a group into its log, where it is confirmed
-//! like a message. Source: RocketMQ `SlaveSynchronize`.
+//! just before a failover. So our master also writes each change of a topic or a group, and each offset reset, into its
+//! log, where it is confirmed like a message. Source: RocketMQ `SlaveSynchronize`.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -33,6 +33,8 @@ const COPY_EVERY: Duration = Duration::from_secs(1);
 /// Topics and groups are copied with every so many of them.
 const SETTINGS_EVERY: u32 = 5;
 const ASK_TIMEOUT: Duration = Duration::from_secs(3);
+/// The most queues in one record of a reset. So many fit into the smallest segment.
+const RESET_QUEUES_MAX: usize = 1024;
 
 /// A change as the log has it. `None` means that the topic or the group was deleted.
 #[derive(Debug, Serialize, Deserialize)]
@@ -40,6 +42,7 @@ const ASK_TIMEOUT: Duration = Duration::from_secs(3);
 enum TableChange {
     Topic(String, Option<Topic>, Attributes),
     Group(String, Option<SubscriptionGroup>),
+    Reset { group: String, topic: String, offsets: BTreeMap<i32, i64> },
 }
 
 impl Service {
@@ -54,6 +57,26 @@ impl Service {
     /// The same for a consumer group.
     pub(crate) fn share_group(&self, name: &str) -> impl Future<Output = Result<(), Refused>> {
         self.share(|| TableChange::Group(name.to_owned(), self.groups.get(name)))
+    }
+
+    /// Resets a consumer group's offsets in a topic, and waits until the slaves have that.
+    pub(crate) async fn reset_and_share(
+        &self,
+        group: &str,
+        topic: &str,
+        offsets: &BTreeMap<i32, i64>,
+    ) -> Result<(), Refused> {
+        self.offsets.reset(group, topic, offsets)?;
+        self.held.wake(topic, None);
+        let current = |id: &i32| Some((*id, self.offsets.get(group, topic, *id)?));
+        for queues in Vec::from_iter(offsets.keys().copied()).chunks(RESET_QUEUES_MAX) {
+            let shared = self.share(|| {
+                let offsets = queues.iter().filter_map(current).collect();
+                TableChange::Reset { group: group.to_owned(), topic: topic.to_owned(), offsets }
+            });
+            shared.await?;
+        }
+        Ok(())
     }
 
     fn share(&self, look: impl Fn() -> TableChange) -> impl Future<Output = Result<(), Refused>> {
@@ -198,7 +221,7 @@ impl<'a> MasterTables<'a> {
     }
 
     async fn copy_offsets(&self) -> Result<(), Refused> {
-        let asked_at = self.service.offsets.forgotten();
+        let asked_at = self.service.offsets.generation();
         self.service.offsets.replace(self.ask(request::GET_ALL_CONSUMER_OFFSET).await?, asked_at);
         let progress: DeliveryProgress = self.ask(request::GET_ALL_DELAY_OFFSET).await?;
         if self.service.schedule.progress().ok().as_ref() != Some(&progress) {
@@ -245,6 +268,10 @@ impl<'a> MasterTables<'a> {
             }
             TableChange::Group(_, Some(group)) => service.groups.set(group).await,
             TableChange::Group(name, None) => service.groups.remove(&name).await,
+            TableChange::Reset { group, topic, offsets } => {
+                service.offsets.reset(&group, &topic, &offsets)?;
+                service.offsets.flushed().await
+            }
         }
     }
 }

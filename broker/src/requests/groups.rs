@@ -155,6 +155,7 @@ impl Service {
     /// asked the consumers to do it (220), which then stood still for ten seconds.
     pub(super) async fn reset_offsets(self: Arc<Self>, request: RemotingCommand) -> Answer {
         let header = ResetOffsetHeader::from_ext(&request.ext)?;
+        self.may_change()?;
         let (group, name) = (header.group.clone(), header.topic.clone());
         let only = header.queue_id.and_then(|queue_id| u32::try_from(queue_id).ok());
         let topic = self.readable(&name, only)?;
@@ -168,8 +169,7 @@ impl Service {
             queues.map(u32::cast_signed).map(reset).collect()
         });
         let offsets: BTreeMap<i32, i64> = offsets.await?;
-        self.offsets.reset(&group, &name, &offsets)?;
-        self.held.wake(&name, None);
+        self.reset_and_share(&group, &name, &offsets).await?;
         self.offsets.flushed().await?;
         tracing::info!(group, topic = name, ?offsets, "a group's offsets were reset");
         let offsets = offsets.into_iter().map(|(id, offset)| (self.queue(&name, id), offset));
@@ -179,6 +179,7 @@ impl Service {
     /// CLONE_GROUP_OFFSET (314): a group is to go on from where another one is.
     pub(super) async fn clone_offsets(self: Arc<Self>, request: RemotingCommand) -> Answer {
         let header = CloneOffsetsHeader::from_ext(&request.ext)?;
+        self.may_change()?;
         let only = header.topic.filter(|topic| !topic.is_empty());
         let mut offsets = self.offsets.of_group(&header.from_group);
         offsets.retain(|topic, _| only.as_ref().is_none_or(|only| only == topic));
@@ -188,8 +189,7 @@ impl Service {
         }
         self.groups.ensure(&header.to_group).await?;
         for (topic, offsets) in offsets {
-            self.offsets.reset(&header.to_group, &topic, &offsets)?;
-            self.held.wake(&topic, None);
+            self.reset_and_share(&header.to_group, &topic, &offsets).await?;
         }
         self.offsets.flushed().await?;
         Ok(done())

@@ -94,8 +94,8 @@ impl Handler for Requests {
             GET_ALL_PRODUCER_INFO => now(service.all_producers()),
             GET_CONSUME_STATS => later(service.consume_stats(request)),
             GET_BROKER_CONSUME_STATS => later(service.broker_consume_stats(request)),
-            INVOKE_BROKER_TO_RESET_OFFSET => later(service.reset_offsets(request)),
-            CLONE_GROUP_OFFSET => later(service.clone_offsets(request)),
+            INVOKE_BROKER_TO_RESET_OFFSET => self.detached(service.reset_offsets(request)),
+            CLONE_GROUP_OFFSET => self.detached(service.clone_offsets(request)),
 
             GET_CONSUMER_RUNNING_INFO => later(service.ask_consumer(request)),
             CONSUME_MESSAGE_DIRECTLY => later(service.ask_consumer(request)),
