@@ -42,15 +42,6 @@ impl QueueLocks {
         locked
     }
 
-    /// Takes the queues that are not locked yet out of a batch, as far as they would fill more than half of the table.
-    pub(crate) fn limit_to_half(&self, batch: &mut LockBatch) {
-        let mut places = self.locks.len()..LOCKS_MAX / 2;
-        batch.mq_set.retain(|queue| {
-            let key = (batch.consumer_group.clone(), queue.clone());
-            self.locks.contains_key(&key) || places.next().is_some()
-        });
-    }
-
     /// Takes the client's locks on these queues back; those of others stay.
     pub(crate) fn release(&mut self, batch: LockBatch) {
         for queue in batch.mq_set {

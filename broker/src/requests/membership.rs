@@ -89,12 +89,7 @@ impl Service {
             queue.broker_name == self.config.name
                 && u32::try_from(queue.queue_id).is_ok_and(|id| id < queues)
         });
-        let (is_known, mut locks) = (self.groups.has(&batch.consumer_group), self.locks.lock());
-        // An unknown group may be invented. It is not refused, because its first heartbeat may still come.
-        if !is_known {
-            locks.limit_to_half(&mut batch);
-        }
-        let locked = locks.acquire(batch, self.clock.now_ms());
+        let locked = self.locks.lock().acquire(batch, self.clock.now_ms());
         Ok(done().with_body(LockedQueues { locked }.to_json()))
     }
 

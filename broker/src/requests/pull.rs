@@ -60,9 +60,7 @@ impl Service {
         let commits = header.has(sys_flag::COMMIT_OFFSET) && header.has(sys_flag::SUSPEND);
         // A negative offset means that the consumer knows none. It must not replace the group's progress.
         if commits && !pull.is_reset && header.commit_offset >= 0 {
-            let end = self.reader.stored_bounds(&pull.topic, pull.queue_id).max_offset;
-            let offset = header.commit_offset.min(end);
-            self.offsets.commit(&pull.group, &pull.topic, pull.queue_id, offset)?;
+            self.offsets.commit(&pull.group, &pull.topic, pull.queue_id, header.commit_offset)?;
         }
         if let Some(hold) = pull.hold.filter(|_| batch.status == Status::NoneYet) {
             batch = self.wait(&mut pull, connection.id(), Instant::now() + hold).await?;

@@ -68,9 +68,7 @@ impl Service {
         }
         self.groups.ensure(&header.consumer_group).await?;
         let (group, queue_id) = (&header.consumer_group, header.queue_id.cast_signed());
-        // An offset beyond the end would skip the messages that arrive later.
-        let end = self.reader.stored_bounds(&header.topic, queue_id).max_offset;
-        self.offsets.commit(group, &header.topic, queue_id, header.commit_offset.min(end))?;
+        self.offsets.commit(group, &header.topic, queue_id, header.commit_offset)?;
         if !request.is_oneway() {
             self.offsets.flushed().await?;
         }

@@ -7,7 +7,7 @@ use signpost_remoting::RemotingCommand;
 use signpost_remoting::body::consumers::ConsumerIds;
 use signpost_testkit::requests::command;
 
-use crate::support::{Asked, Peer, Stage, soon, text, topic_fields};
+use crate::support::{Asked, Peer, Stage, soon, text};
 
 async fn ids(consumer: &Peer) -> Vec<String> {
     let answer = consumer.show(38, &[("consumerGroup", &consumer.group)]).await;
@@ -59,8 +59,7 @@ async fn offsets_are_kept_and_an_answered_one_survives_a_crash() {
     assert_eq!((young.code, young.ext.get("offset")), (0, Some("0")));
     let strict = [&query[..], &[("setZeroIfNotFound", "false")]].concat();
     assert_eq!(consumer.call(14, &strict).await.code, 22);
-    assert_eq!(consumer.commit("T", "1", "9").await, 0);
-    assert_eq!(consumer.progress("T", "1").await, "3", "the queue ends there");
+    assert_eq!(consumer.commit("T", "1", "1").await, 0);
     assert_eq!(consumer.commit("T", "1", "2").await, 0);
     assert_eq!(consumer.progress("T", "1").await, "2");
     assert_eq!(consumer.commit("T", "1", "-1").await, 1);
@@ -107,7 +106,7 @@ async fn ordered_consumers_share_queues_by_locks() {
 }
 
 #[tokio::test]
-async fn invented_names_and_long_ids_do_not_fill_the_table_of_locks() {
+async fn invented_queues_and_long_ids_do_not_fill_the_table_of_locks() {
     let stage = Stage::with_messages("T", 0, &["x"]).await;
     let client = stage.client("c");
     let none = r#"{"lockOKMQSet":[]}"#;
@@ -115,12 +114,6 @@ async fn invented_names_and_long_ids_do_not_fill_the_table_of_locks() {
     let elsewhere = r#"{"clientId":"c","consumerGroup":"g","mqSet":[{"brokerName":"other","queueId":0,"topic":"T"}]}"#;
     assert_eq!(text(&client.post(41, elsewhere).await), none);
     assert_eq!(stage.client(&"c".repeat(1025)).lock(41, "T", &[0]).await.code, 1);
-    client.show(17, &topic_fields("Wide", "1000", "6")).await;
-    for number in 0..100 {
-        let invented = Peer::new(&stage.broker, &format!("g{number}"), "c");
-        assert_eq!(invented.lock(41, "Wide", &Vec::from_iter(0..1000)).await.code, 0);
-    }
-    assert_ne!(text(&stage.consumer(&["T"]).await.lock(41, "T", &[0]).await), none);
 }
 
 #[tokio::test]
