@@ -64,8 +64,10 @@ use serde::{Deserialize, Deserializer, Serialize};
 pub const OPENAPI: &str = include_str!("../openapi.json");
 
 /// Text that never appears in logs. Requests carry it as it is.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(derive_more::Debug, Clone, PartialEq, Eq, Serialize, Deserialize, derive_more::From)]
 #[serde(transparent)]
+#[from(String, &str)]
+#[debug("(secret)")]
 pub struct Secret(String);
 
 impl Secret {
@@ -73,24 +75,6 @@ impl Secret {
     #[must_use]
     pub fn reveal(&self) -> &str {
         &self.0
-    }
-}
-
-impl From<String> for Secret {
-    fn from(text: String) -> Self {
-        Self(text)
-    }
-}
-
-impl From<&str> for Secret {
-    fn from(text: &str) -> Self {
-        Self(text.to_owned())
-    }
-}
-
-impl std::fmt::Debug for Secret {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("(secret)")
     }
 }
 

@@ -4,7 +4,7 @@
 //! Errors are sentences. The free functions open a connection for each request; a [`Caller`] keeps its own.
 
 use std::collections::BTreeMap;
-use std::fmt::{self, Display};
+use std::fmt::Display;
 use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -200,16 +200,11 @@ impl ReplicaDialer {
 }
 
 /// Makes requests over connections that it keeps, one for each replica.
-#[derive(Default)]
+#[derive(derive_more::Debug, Default)]
+#[debug("{:?}", open.keys())]
 pub struct Caller {
     dialer: ReplicaDialer,
     open: BTreeMap<String, SendRequest<Full<Bytes>>>,
-}
-
-impl fmt::Debug for Caller {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_set().entries(self.open.keys()).finish()
-    }
 }
 
 impl Caller {

@@ -1,7 +1,6 @@
 //! Opens a replica of a machine on its disk, and starts its tasks.
 
 use std::io;
-use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
 
 use futures_util::future::BoxFuture;
@@ -50,7 +49,9 @@ use crate::types::{Runtime, TypeConfig};
 /// A replica of a machine. All clones are the same replica.
 ///
 /// It adds the types of the machine's commands and outcomes to a [`RunningReplica`], which does everything else.
+#[derive(derive_more::Deref)]
 pub struct Replica<M: Machine> {
+    #[deref]
     running: RunningReplica,
     pub(crate) takes_long: TakesLong<M::Command>,
 }
@@ -58,13 +59,6 @@ pub struct Replica<M: Machine> {
 impl<M: Machine> Clone for Replica<M> {
     fn clone(&self) -> Self {
         Replica { running: self.running.clone(), takes_long: Arc::clone(&self.takes_long) }
-    }
-}
-
-impl<M: Machine> Deref for Replica<M> {
-    type Target = RunningReplica;
-    fn deref(&self) -> &RunningReplica {
-        &self.running
     }
 }
 

@@ -1,7 +1,6 @@
 //! One request to one replica, and its answer byte for byte.
 
 use std::net::SocketAddr;
-use std::ops::Deref;
 use std::time::Duration;
 
 use hyper::Method;
@@ -9,16 +8,8 @@ use signpost_local::http::{self, Answer, Request};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Deref)]
 pub(crate) struct Answered(Answer);
-
-impl Deref for Answered {
-    type Target = Answer;
-
-    fn deref(&self) -> &Answer {
-        &self.0
-    }
-}
 
 impl Answered {
     /// What must be the same on every replica: all but the index of the read itself. Since when something is missing

@@ -31,15 +31,9 @@ impl Secret {
 }
 
 /// An encrypted secret: the nonce, the ciphertext and its tag.
-#[derive(derive_more::Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(derive_more::Debug, Clone, PartialEq, Eq, Serialize, Deserialize, derive_more::From)]
 #[debug("SealedSecret(..)")]
 pub struct SealedSecret(Vec<u8>);
-
-impl From<Vec<u8>> for SealedSecret {
-    fn from(bytes: Vec<u8>) -> Self {
-        Self(bytes)
-    }
-}
 
 /// The cluster's key for signing secrets.
 #[derive(derive_more::Debug)]
