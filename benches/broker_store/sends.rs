@@ -212,7 +212,6 @@ pub(crate) async fn with_copies(options: &Options) -> Result<()> {
     rounds.show_medians();
     report::at_least("rate, the pair's ÷ one broker's", rounds.ratio(0, 2), 0.4);
     report::at_most("CPU time, the pair's ÷ one broker's", rounds.ratio(1, 3), 2.2);
-    cluster.stop_all().await;
     Ok(())
 }
 

@@ -80,7 +80,8 @@ pub async fn run(
     for name in cluster.brokers.keys() {
         run.stored.insert(name.clone(), stored::ids(&cluster.local, name, &topic).await?);
     }
-    run.violations.extend(lock(&cluster.crashes).iter().map(|one| Violation::new("process", one)));
+    let crashes = cluster.crashes_and_panics()?;
+    run.violations.extend(crashes.iter().map(|one| Violation::new("process", one)));
     read_journals(&cluster, &mut run);
     run.network = cluster.network.name().to_owned();
     run.faults = lock(&testbed.clients.recorder.faults).clone();

@@ -250,16 +250,6 @@ impl LocalCluster {
         taken?.stop(STOP_GRACE).await
     }
 
-    /// Stops all processes, brokers first, because they unregister.
-    pub async fn stop_all(&self) {
-        let replicas: Vec<ProcessName> = self.ids().into_iter().map(ProcessName::from).collect();
-        let mut brokers = std::mem::take(&mut *lock(&self.processes));
-        let mut namesrvs: Vec<Process> =
-            replicas.iter().filter_map(|replica| brokers.remove(replica)).collect();
-        join_all(brokers.values_mut().map(|process| process.stop(STOP_GRACE))).await;
-        join_all(namesrvs.iter_mut().map(|process| process.stop(STOP_GRACE))).await;
-    }
-
     /// Pauses a process with SIGSTOP, and waits until all its threads have stopped. Returns whether there was
     /// one.
     pub async fn pause(&self, process: impl Into<ProcessName>) -> io::Result<bool> {

@@ -14,7 +14,6 @@ use signpost_testkit::lock;
 use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
 
-use crate::logs;
 use crate::network::host;
 use crate::node::{BOOTSTRAPPING, Node, SECRETS_KEY_FILE};
 use crate::world::{Death, World};
@@ -94,9 +93,8 @@ impl Cluster {
         lock(&self.nodes[&id].stop).cancel();
     }
 
-    /// A replica's disk, to be tampered with. Errors that it logs from now on are no surprise.
+    /// Changes how a replica's disk behaves.
     pub(crate) fn tamper(&self, id: NodeId, tamper: impl FnOnce(&SimulatedDisk)) {
-        logs::excuse(id);
         tamper(&lock(&self.nodes[&id].disk));
     }
 
@@ -112,7 +110,6 @@ impl Cluster {
             self.crash(world, id, Death::Killed, loss);
             self.restart(world, id);
         }
-        logs::end_excuse(id);
         failed
     }
 

@@ -17,7 +17,7 @@ use crate::world::net::HostId;
 
 static COMPLAINTS: Mutex<Vec<String>> = Mutex::new(Vec::new());
 
-/// For each replica, how many faults of its disk are going on. While there is one, its errors are expected.
+/// For each replica, how many reasons it has to log errors: its disk fails, or it is being removed.
 static EXCUSED: Mutex<BTreeMap<HostId, u64>> = Mutex::new(BTreeMap::new());
 
 /// At most this many are kept.

@@ -86,7 +86,7 @@ pub async fn run(
         processes.kill(target).await;
     }
     let mut run = played?;
-    run.violations.append(&mut lock(&processes.cluster.crashes));
+    run.violations.extend(processes.cluster.crashes_and_panics()?);
     for (process, broker) in processes.brokers() {
         let messages = stored::messages(&processes.cluster.local, process, TOPIC).await?;
         let records = messages.iter().map(|one| Record {

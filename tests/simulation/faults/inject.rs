@@ -10,10 +10,10 @@ use signpost_raft::machine::{NodeId, Term};
 
 use super::kind::FaultKind;
 use super::{Course, Faults, Targets};
-use crate::operator;
 use crate::workload::CLIENTS_HOST;
 use crate::world::net::{HostId, Link};
 use crate::world::{Death, World};
+use crate::{logs, operator};
 
 impl Faults {
     /// Begins a fault of this kind. Returns what it does while it lasts, and how it ends.
@@ -90,6 +90,7 @@ impl Faults {
             }
             FaultKind::FailingWrite | FaultKind::FailingSync | FaultKind::DiskFull => {
                 let nth = 1 + self.random.below(20);
+                logs::excuse(victim);
                 cluster.tamper(victim, |disk| match kind {
                     FaultKind::FailingWrite => disk.fail_write(nth),
                     FaultKind::FailingSync => disk.fail_sync(nth),

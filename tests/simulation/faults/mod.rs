@@ -249,6 +249,9 @@ impl Faults {
                 if cluster.heal(world, node, loss) || kind == FaultKind::SlowDisk {
                     counters.add("disk faults that struck", 1);
                 }
+                if kind != FaultKind::SlowDisk {
+                    crate::logs::end_excuse(node);
+                }
             }
         }
         tracing::info!(fault = kind.name(), deposed, "fault ends");

@@ -2,22 +2,20 @@
 //! stopping processes is [`signpost_local`]'s; what is added here is the network, which replicas may end,
 //! and access control.
 
+mod crashes;
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::net::SocketAddr;
-use std::os::unix::process::ExitStatusExt as _;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
-use std::time::Instant;
 
+use futures_util::future::join_all;
 use signpost_client::{Client, Options, Secret};
-use signpost_local::cluster::{BROKER_CLUSTER, LocalCluster, START_TIMEOUT, STOP_GRACE};
+use signpost_local::cluster::{BROKER_CLUSTER, LocalCluster, START_TIMEOUT};
 use signpost_local::http::ReplicaDialer;
 use signpost_local::log::LogOutput;
-use signpost_local::plan::{
-    Membership, ProcessName, ReplicaPlan, on_any_disk, options, replica_name,
-};
-use signpost_local::process::{Process, describe_exit};
+use signpost_local::plan::{Membership, ReplicaPlan, on_any_disk, options};
 use signpost_local::{Error, lock};
 use signpost_namesrv::http::{ADMIN_TOKEN_FILE, admin_token};
 use signpost_raft::machine::NodeId;
@@ -31,7 +29,6 @@ use crate::workload::settings::{Names, OWN_PREFIX, Replica};
 
 /// The size of a replica's disk, where disks are to be filled up.
 const SMALL_DISK_MEBIBYTES: u64 = 96;
-const SIGTERM: i32 = 15;
 
 /// The file with the key that encrypts signing secrets.
 const SECRETS_KEY_FILE: &str = "secrets.key";
@@ -61,7 +58,7 @@ pub(crate) struct Cluster {
     /// Which replicas are members, and which may end.
     expected: Mutex<BTreeMap<NodeId, Expected>>,
     /// The processes that have ended by themselves although no fault explains it, each with the end of its log.
-    pub(crate) crashes: Mutex<Vec<String>>,
+    crashes: Mutex<Vec<String>>,
     /// Where each embedded broker serves: the same address at each start.
     pub(crate) brokers: BTreeMap<String, SocketAddr>,
     /// The directory for data, logs and journals of all processes, and for the admin token.
@@ -283,24 +280,6 @@ impl Cluster {
         self.kill_process(id).await;
     }
 
-    /// Kills a process with SIGKILL. If it has ended before, that is a crash.
-    pub(crate) async fn kill_process(&self, name: impl Into<ProcessName> + Copy) {
-        self.reap(name);
-        self.local.kill(name).await;
-    }
-
-    /// Stops a process with SIGTERM. Returns how it ended, if it ran. If it fails meanwhile, that is a crash.
-    pub(crate) async fn stop_process(&self, name: impl Into<ProcessName> + Copy) -> Option<String> {
-        self.reap(name);
-        let (mut process, begun) = (self.local.take(name)?, Instant::now());
-        let end = process.stop(STOP_GRACE).await?;
-        // One that has just started does not handle the signal yet, and one that takes too long is killed.
-        if !end.success() && end.signal() != Some(SIGTERM) && begun.elapsed() < STOP_GRACE {
-            self.record_crash(&process, &describe_exit(end));
-        }
-        Some(describe_exit(end))
-    }
-
     /// Stops a replica with SIGTERM. Returns how it ended, if it ran.
     pub(crate) async fn stop_replica(&self, id: NodeId) -> Option<String> {
         let _locked = self.lock_replica(id).await;
@@ -313,29 +292,6 @@ impl Cluster {
     pub(crate) async fn restart(&self, id: NodeId) -> Result<Option<String>, Error> {
         let ended = self.stop_replica(id).await;
         self.start_replica(id, None).await.map(|()| ended)
-    }
-
-    /// Records that a process has ended by itself, if it has, and lets it be started again. Returns how it ended.
-    pub(crate) fn reap(&self, name: impl Into<ProcessName> + Copy) -> Option<String> {
-        let end = describe_exit(self.local.exit_status(name)?);
-        self.record_crash(&self.local.take(name)?, &end);
-        Some(end)
-    }
-
-    /// Reaps all brokers and members, except the replicas whose end a fault waits for.
-    pub(crate) fn reap_all(&self) {
-        let members = self.members_where(|replica| replica.ends_allowed == 0);
-        for name in members.into_iter().map(replica_name).chain(self.brokers.keys().cloned()) {
-            self.reap(name.as_str());
-        }
-    }
-
-    fn record_crash(&self, process: &Process, end: &str) {
-        let (name, log) = (process.name(), process.log_tail());
-        let may_end = |replica: &Expected| replica.removed || replica.ends_allowed > 0;
-        if !lock(&self.expected).iter().any(|(id, one)| replica_name(*id) == name && may_end(one)) {
-            lock(&self.crashes).push(format!("{name} ended by itself: {end}:\n{log}"));
-        }
     }
 
     /// Starts a broker, unless it runs.
@@ -366,43 +322,12 @@ impl Cluster {
 
     /// Stops everything, brokers first, because they unregister.
     pub(crate) async fn stop(&self) {
-        self.reap_all();
-        self.local.stop_all().await;
+        join_all(self.brokers.keys().map(|name| self.stop_process(name.as_str()))).await;
+        join_all(self.local.ids().into_iter().map(|id| self.stop_process(id))).await;
         if self.small_disks {
             for id in self.local.ids() {
                 namespaces::remove_disk(&self.local.data_dir(id)).await;
             }
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn every_crash_is_recorded_unless_a_fault_explains_it() -> Result<(), Error> {
-        let (temporary, scenario) = (tempfile::tempdir()?, Default::default());
-        let (program, dir) = ("false".into(), temporary.path().to_owned());
-        let request = RunRequest { scenario, seed: 1, program, dir, inside: false };
-        let cluster = Cluster::prepare(&request, false).await?;
-        cluster.expected(2, |replica| replica.ends_allowed = 1);
-        for id in cluster.nodes() {
-            cluster.start_replica(id, None).await?;
-            cluster.local.until_ready(id, START_TIMEOUT).await.expect_err("it fails at once");
-        }
-        cluster.restart(1).await?;
-        cluster.kill(2).await;
-        cluster.kill(3).await;
-        let mut shell = std::process::Command::new("sh");
-        shell.args(["-c", "trap 'exit 1' TERM; echo up; while sleep 0.1; do :; done"]);
-        let mut broker = Process::start("broker", shell, &cluster.local.log_path("broker"))?;
-        broker.until_logged("up", START_TIMEOUT).await?;
-        cluster.local.put_back(broker);
-        cluster.stop_process("broker").await;
-        let crashes = lock(&cluster.crashes);
-        let names: Vec<_> = crashes.iter().filter_map(|text| text.split(' ').next()).collect();
-        assert_eq!(names, ["namesrv-1", "namesrv-3", "broker"]);
-        Ok(())
     }
 }
