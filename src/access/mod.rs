@@ -12,8 +12,10 @@ mod options;
 mod proof;
 mod shown;
 
+use std::time::Duration;
+
 use signpost_client::types::{
-    AccessMode, AccessStatus, CredentialEntry, NewProof, PutAccessMode, SigningKey,
+    AccessMode, AccessStatus, CredentialEntry, NewProof, PutAccessMode, Refusals, SigningKey,
 };
 use signpost_client::{Client, ReadMode};
 
@@ -77,7 +79,7 @@ pub(crate) async fn run(options: &AccessArgs, format: Format) -> Result<u8, Fail
         AccessAction::Mode { mode, force, anonymous_reads } => {
             let (mode, anonymous_reads) = ((*mode).into(), *anonymous_reads);
             if mode == AccessMode::Enforced && !force {
-                check_observed(&client).await?;
+                observe_brokers(&client).await?;
             }
             let set = PutAccessMode { mode, anonymous_reads, force: *force };
             let written = client.set_access_mode(&set).await?.value;
@@ -111,16 +113,26 @@ async fn read(client: &Client, freshness: Freshness) -> Result<AccessStatus, Fai
     answer.map(|answer| answer.value).map_err(|error| freshness.unanswered(error))
 }
 
-/// Refuses to go from `open` straight to `enforced` while brokers are registered. In that mode nothing is listed, so
-/// the empty list would say nothing about them.
-async fn check_observed(client: &Client) -> Result<(), Failure> {
-    let is_open =
-        client.access_status(ReadMode::Linearizable).await?.value.mode == AccessMode::Open;
-    if is_open && !client.brokers(ReadMode::Linearizable).await?.value.brokers.is_empty() {
+/// An empty list of refusals says nothing about a broker that has not called since the list began: at the change to
+/// `observe`, at `dismiss`, or at a restart. So this waits until all have called, and refuses in the mode `open`.
+async fn observe_brokers(client: &Client) -> Result<(), Failure> {
+    let mode = client.access_status(ReadMode::Linearizable).await?.value.mode;
+    let brokers = client.brokers(ReadMode::Linearizable).await?.value.brokers;
+    let Some(ttl_ms) = brokers.iter().map(|broker| broker.lease_ttl_ms).max() else {
+        return Ok(());
+    };
+    if mode == AccessMode::Open {
         return Err(Failure::failed(
             "not enforced: brokers are registered, and in the mode open nobody knows whether they would be \
              refused; run `signpost access mode observe` first, or add --force",
         ));
+    }
+    // With anything in the list, the leader refuses at once.
+    if mode == AccessMode::Observe && client.refusals().await?.value == Refusals::default() {
+        // A healthy broker renews within half its ttl.
+        let seconds = (ttl_ms / 2).div_ceil(1000);
+        output::complain(format!("signpost: waiting {seconds} s for every broker's next renewal"));
+        tokio::time::sleep(Duration::from_secs(seconds)).await;
     }
     Ok(())
 }
@@ -147,7 +159,7 @@ async fn rotate(
         mint.is_some() || import.is_some() || certificate.is_some() || network.is_some();
     let Some(usual) = present_kind(&credential).or(is_chosen.then_some(SecretKind::Token)) else {
         return Err(Failure::usage(format!(
-            "{name} has not just tokens or just signing keys: say which kind of proof it gets, for \
+            "the proofs of {name} do not show which kind the new one should be: choose it, for \
              example by --mint or --certificate-name"
         )));
     };

@@ -77,7 +77,8 @@ pub(crate) enum AccessAction {
     /// Says what happens to calls that are not allowed
     ///
     /// `enforced` is refused while the list of `refusals` is not empty, or while a member does not answer or
-    /// cannot judge every call. While brokers are registered, `observe` must come first.
+    /// cannot judge every call. While brokers are registered, `observe` must come first, and the command
+    /// waits half the longest ttl for their next renewal.
     Mode {
         /// The mode
         #[arg(value_enum, value_name = "MODE")]

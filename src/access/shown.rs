@@ -68,7 +68,7 @@ pub(super) fn refusals(refusals: &Refusals) -> String {
         let line = |of: &MemberProblem| format!("replica {} {what}: {}\n", of.id, of.problem);
         members.iter().map(line).collect()
     };
-    let missing = told("did not tell its own", &refusals.missing_members);
+    let missing = told("did not send its list", &refusals.missing_members);
     let misjudging = told("cannot judge every call", &refusals.misjudging_members);
     format!("{table}{missing}{misjudging}")
 }
@@ -128,7 +128,7 @@ mod tests {
             "anonymous",
             "2 min 5 s ago",
             "4.51 s ago",
-            "replica 3 did not tell its own: timed out",
+            "replica 3 did not send its list: timed out",
             "replica 2 cannot judge every call: no key",
         ] {
             assert!(shown.contains(part), "{part}: {shown}");

@@ -178,7 +178,7 @@ async fn what_only_an_operator_can_change_is_not_asked_again() {
     for reason in ["refused", "cluster-version"] {
         // A second request would succeed.
         let observed = AccessStatus { mode: AccessMode::Observe, ..AccessStatus::default() };
-        let answers = [(200, json!(observed)), problem(503, reason)];
+        let answers = [(200, json!(observed)), (200, json!({"brokers": []})), problem(503, reason)];
         let refused = stage.run("mode enforced --anonymous-reads off", &answers).await;
         assert_eq!(refused.expect_err(reason).code, FAILED);
     }

@@ -166,6 +166,17 @@ fn writing(cluster: &Cluster, token: &Path) -> Load<(u64, Result<u64, Option<u16
 }
 
 #[tokio::test]
+async fn enforcing_right_after_observing_locks_no_broker_out() {
+    let (_certificates, mut cluster, _) =
+        administered(Settings::ttl(Duration::from_secs(24))).await;
+    let _anonymous = cluster.registered_broker("broker-a").await;
+    cluster.access("mode observe").await.ok();
+    cluster.access("mode enforced").await.exits(1, &["not enforced"]);
+    cluster.access("dismiss").await.ok();
+    cluster.access("mode enforced").await.exits(1, &["not enforced"]);
+}
+
+#[tokio::test]
 async fn nobody_can_lock_himself_out() {
     let (_certificates, cluster, ops) = administered(Settings::default()).await;
     let down = cluster.follower().await;
