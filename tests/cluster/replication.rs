@@ -143,17 +143,20 @@ async fn topics_groups_offsets_and_delayed_messages_go_along() {
     insist(&client, master.address, command(request::UPDATE_CONSUMER_OFFSET, &offset)).await;
     let query = || done(&client, slave.address, command(request::QUERY_CONSUMER_OFFSET, &offset));
     until_seen("the slave has the offset", query, |seen| seen.ext.get("offset") == Some("1")).await;
+    let reset = [("group", "g"), ("topic", TOPIC), ("timestamp", "0"), ("isForce", "true")];
     let strict = r#"{"groupName":"strict","retryMaxTimes":2}"#;
     for change in [
         send(TOPIC, "DELAY\u{1}1\u{2}", "delayed"),
         command(request::DELETE_TOPIC_IN_BROKER, &[("topic", "deleted")]),
         command(request::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP, &[]).with_body(strict),
         update_topic("empty", 7, 7, 6),
+        command(request::INVOKE_BROKER_TO_RESET_OFFSET, &reset),
     ] {
         insist(&client, master.address, change).await;
     }
     master.kill();
     led_by(&cluster, slave.address, 1).await;
+    assert_eq!(query().await.expect("an offset").ext.get("offset"), Some("0"), "it was reset");
     serves(&client, slave.address, TOPIC, &["first", "delayed"]).await;
     let names = cluster.client();
     let read = || names.route("empty", ReadMode::Linearizable);
