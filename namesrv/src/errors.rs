@@ -91,7 +91,9 @@ pub enum ServiceError {
     #[error("superseded: incarnation {} holds this identity", highest.incarnation)]
     Superseded { highest: Claim },
     /// Another live process holds this identity at another address.
-    #[error("this identity is alive at {address}; stop that process, or claim with takeover=true")]
+    #[error(
+        "this identity is alive at {address}; stop that process, or replace it with --takeover (in HTTP: takeover=true)"
+    )]
     LiveElsewhere { address: String },
     #[error("this broker name is registered in cluster {cluster}; choose another name")]
     NameInOtherCluster { cluster: String },

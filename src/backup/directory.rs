@@ -108,8 +108,8 @@ pub(super) fn check_unused(dir: &Path) -> Result<(), Failure> {
     match fs::read_dir(dir.join(RAFT_DIR)).map(|mut entries| entries.next().is_some()) {
         Ok(true) => Err(about(
             dir,
-            "a replica has used this data directory, and a backup is restored into an empty one only: stop the \
-             replica, and move the directory aside",
+            "this data directory holds the data of a replica or of an earlier restore, and a backup is restored \
+             into an empty one only: stop the replica, and move the directory aside",
         )),
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(about(dir, error)),
         _ => Ok(()),

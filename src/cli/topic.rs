@@ -41,18 +41,19 @@ enum TopicAction {
 /// Creates a topic, or changes its queues, in the routes and on its brokers
 ///
 /// What is not named stays as it is; on a broker that does not have the topic yet, it gets 16 queues to read and
-/// to write. Brokers that cannot be reached are named. They get the change when they are back.
+/// to write. Registered brokers that cannot be reached are named, and get the change when they are back.
+/// Brokers that have stopped or expired do not get it.
 #[derive(Debug, Args)]
 struct Create {
     /// The topic
     topic: String,
-    /// Brokers that shall hold it, by name [default: all of --cluster, or all there are]
+    /// Brokers that shall hold it, by name [default: all that are registered now, or those of --cluster]
     #[arg(long, value_name = "NAME,…", value_delimiter = ',')]
     brokers: Vec<String>,
     /// All brokers of this cluster
     #[arg(long, value_name = "NAME", conflicts_with = "brokers")]
     cluster: Option<String>,
-    /// Queues on each broker that consumers read [default: as many as before, and as producers write]
+    /// Queues on each broker that consumers read [default: as many as before, or 16; at least as many as producers write]
     #[arg(long, value_name = "N")]
     read_queues: Option<u32>,
     /// Queues on each broker that producers write [default: as many as before, or 16]

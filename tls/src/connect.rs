@@ -66,7 +66,8 @@ impl TlsClient {
 }
 
 fn with_address(error: &io::Error, address: &str) -> io::Error {
-    io::Error::new(error.kind(), format!("TLS with {address}: {error}"))
+    let hint = if is_of_plain_server(error) { "; it may speak plain text only" } else { "" };
+    io::Error::new(error.kind(), format!("TLS with {address}: {error}{hint}"))
 }
 
 /// Whether a handshake has failed as it does with a server that speaks plain text alone. Most close the connection.

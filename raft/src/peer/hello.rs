@@ -126,7 +126,7 @@ pub(crate) enum Refusal {
     Node { ours: NodeId },
     /// Its disk was emptied, or its address was given to another replica.
     #[error(
-        "this replica stands on disk {ours}, not on the one that its number is bound to: \
+        "this replica has disk {ours}, not the one that its number is bound to: \
          it was wiped; replace it under a new number (signpost cluster remove, add)"
     )]
     Disk { ours: Uuid },

@@ -177,7 +177,7 @@ fn open_error(dir: &Path, error: impl Into<sled::Error>) -> DiskOpenError {
 pub(super) fn panic_text(panic: &(dyn std::any::Any + Send)) -> String {
     let formatted = panic.downcast_ref::<String>().map(String::as_str);
     let text = panic.downcast_ref::<&str>().copied().or(formatted);
-    format!("sled panicked: {}", text.unwrap_or("without a message"))
+    format!("sled panicked: {}", text.unwrap_or("without a message").replace('\n', " "))
 }
 
 /// Removes what sled leaves behind when a full disk or the end of the process interrupts its opening. Returns `false`
