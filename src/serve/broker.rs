@@ -71,7 +71,7 @@ pub(crate) async fn run(options: &BrokerArgs) -> Result<u8, Failure> {
     if let Some(keys) = keys {
         background.spawn(keys.clone().keep_fresh());
         // The log says it. A broker has no alarms.
-        background.spawn(certificates::tell_before_the_end(keys, "this broker".to_owned(), drop));
+        background.spawn(certificates::watch(keys, false, "this broker".to_owned(), drop));
     }
     background.spawn(options.access.clone().keep_token_fresh(names.clone()));
     let stop = stop::on_signals_or_stdin(options.process.exit_on_stdin_close)?;

@@ -1,4 +1,4 @@
-//! Says in good time that certificates end, or that they are not valid yet. Outside its dates a certificate is refused.
+//! Warns of certificates that are refused or soon will be. Open connections stay, so nothing else shows it in time.
 
 use std::time::{Duration, SystemTime};
 
@@ -14,17 +14,19 @@ const NOTICE: Duration = Duration::from_secs(30 * 24 * 3600);
 const LOOK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Reports a certificate of `owner` that ends soon or is not valid yet, in the log and to `tell`, for as long as the
-/// future is polled. When the problem is gone, `tell` gets `None`.
-pub(super) async fn tell_before_the_end(
+/// future is polled. When the problem is gone, `tell` gets `None`. With `is_for_peers`, other replicas must accept it too.
+pub(super) async fn watch(
     keys: TlsKeys,
+    is_for_peers: bool,
     owner: String,
     tell: impl Fn(Option<String>),
 ) {
     let mut told = None;
     loop {
         let now = SystemTime::now();
-        let problem =
-            too_early(&owner, keys.begins(), now).or_else(|| problem(&owner, keys.ends(), now));
+        let problem = too_early(&owner, keys.begins(), now)
+            .or_else(|| refused_by_peers(&owner, &keys).filter(|_| is_for_peers))
+            .or_else(|| problem(&owner, keys.ends(), now));
         if problem != told {
             if let Some(problem) = &problem {
                 tracing::warn!("{problem}");
@@ -34,6 +36,14 @@ pub(super) async fn tell_before_the_end(
         }
         tokio::time::sleep(LOOK_INTERVAL).await;
     }
+}
+
+/// Why other replicas refuse the certificate of this one, and what to do.
+pub(super) fn refused_by_peers(owner: &str, keys: &TlsKeys) -> Option<String> {
+    let advice =
+        "give it the files that `signpost certs replica` makes with the cluster's authority";
+    let why = keys.replica_problem()?;
+    Some(format!("replicas refuse the certificate of {owner}, because {why}: {advice}"))
 }
 
 /// What is wrong with certificates of which the first one ends at this time.
@@ -61,7 +71,7 @@ fn too_early(owner: &str, begins: Option<SystemTime>, now: SystemTime) -> Option
 mod tests {
     use std::cell::RefCell;
 
-    use signpost_tls::TlsFiles;
+    use signpost_testkit::certificates::TestAuthority;
     use signpost_tls::issue::Authority;
 
     use super::*;
@@ -92,28 +102,25 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn it_is_told_until_new_certificates_are_read() {
-        let dir = tempfile::tempdir().expect("a directory");
-        let write = |lifetime: Duration| {
-            let (_, ca) = Authority::create("test", lifetime).expect("an authority");
-            std::fs::write(dir.path().join("ca.crt"), ca.certificate).expect("written");
-        };
-        write(NOTICE / 2);
-        let authority = Some(dir.path().join("ca.crt"));
-        let keys = TlsKeys::load(TlsFiles { authority, ..TlsFiles::default() }).expect("read");
+    async fn an_ending_or_wrong_certificate_is_reported_until_it_is_replaced() {
+        let (authority, ca) = Authority::create("test", 3 * NOTICE).expect("an authority");
+        let (authority, now) = (TestAuthority::of(authority, &ca.certificate), SystemTime::now());
+        let keys = authority.keys(&["1.replica.signpost"]);
         let told = RefCell::new(Vec::new());
         let tell = |problem: Option<String>| told.borrow_mut().push(problem.is_some());
-        let telling = tell_before_the_end(keys.clone(), "this broker".to_owned(), tell);
+        let telling = watch(keys.clone(), true, "replica 1".to_owned(), tell);
         let looks = async {
-            tokio::time::sleep(3 * LOOK_INTERVAL).await;
-            write(2 * NOTICE);
-            assert!(keys.reload().expect("read"), "they have changed");
+            for name in ["1.replica.signpost", "a.broker.signpost", "1.replica.signpost"] {
+                tokio::time::sleep(3 * LOOK_INTERVAL).await;
+                authority.keys_for(&[name], now - NOTICE..now + 2 * NOTICE);
+                assert!(keys.reload().expect("read"), "they have changed");
+            }
             tokio::time::sleep(3 * LOOK_INTERVAL).await;
         };
         tokio::select! {
             () = telling => {}
             () = looks => {}
         }
-        assert_eq!(told.take(), [true, false], "once each");
+        assert_eq!(told.take(), [true, false, true, false], "once each");
     }
 }

@@ -160,6 +160,7 @@ pub(crate) async fn run(options: &NamesrvArgs) -> Result<u8, Failure> {
     let (assembly, machine) = Assembly::new(node_config).map_err(Failure::usage)?;
     let disk = open_disk(options.data_dir.join(RAFT_DIR), options.disk_cache).await?;
     let http_advertise = raft_config.http_advertise.clone();
+    let peers_use_tls = security.peers.keys().is_some();
     let (network, peers) = secured(Arc::new(Tcp), Box::new(peers), security.peers);
     let opened = Replica::open(raft_config, disk, network, peers, machine).await;
     let replica = opened.map_err(|error| match error {
@@ -173,7 +174,7 @@ pub(crate) async fn run(options: &NamesrvArgs) -> Result<u8, Failure> {
         let owner = format!("replica {}", options.node_id);
         let told = Arc::clone(&service);
         let tell = move |problem| told.set_certificate_alarm(problem);
-        background.spawn(certificates::tell_before_the_end(keys, owner, tell));
+        background.spawn(certificates::watch(keys, peers_use_tls, owner, tell));
     }
 
     let http_stop = stop.child_token();

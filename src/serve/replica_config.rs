@@ -63,6 +63,12 @@ impl SecurityOptions {
                     .to_owned(),
             );
         }
+        // With `both`, replicas fall back to plain text, so an alarm is enough.
+        if let PortSecurity::TlsOnly(keys) = &peers
+            && let Some(problem) = super::certificates::refused_by_peers("this replica", keys)
+        {
+            return Err(format!("peer-tls: {problem}"));
+        }
         let beside = self.tls.certificate_dir().map(|dir| dir.join(SECRETS_KEY_FILE));
         let secrets_key_file = match &self.secrets_key_file {
             Some(file) if !file.is_file() => {
@@ -270,5 +276,7 @@ mod tests {
         let own = format!("--tls-cert {path}/tls.crt --tls-key {path}/tls.key");
         assert!(load(&own).expect_err("whom to trust?").starts_with("peer-tls: "));
         load(&format!("{own} --peer-tls plain")).expect("nobody to trust");
+        let only_tls = load(&format!("--tls-dir {path} --peer-tls tls"));
+        assert!(only_tls.expect_err("a host's certificate").contains("not for a replica"));
     }
 }

@@ -3,18 +3,19 @@
 use std::ops::Range;
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use arc_swap::ArcSwap;
+use rustls::client::danger::ServerCertVerifier as _;
 use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
 use crate::files::{TlsError, TlsFiles, certificates, read_all, wrong};
-use crate::names::validity_of;
+use crate::names::{dns_names, replica_name_in, validity_of};
 use crate::verify::{AnyClient, ServerAnywhere, ServerCheck, provider};
 
 /// How often the files are looked at.
@@ -37,7 +38,7 @@ pub(crate) struct Loaded {
     /// `None` means that no authority is trusted, so that no client has a name.
     pub(crate) clients: Option<Arc<dyn ClientCertVerifier>>,
     roots: Option<Arc<RootCertStore>>,
-    own: Option<Arc<SingleCertAndKey>>,
+    own: Option<Arc<CertifiedKey>>,
     /// The settings of outgoing connections for each [`ServerCheck`], made when they are first needed. Connections that
     /// share them can resume each other's sessions.
     outgoing: [OnceLock<Arc<ClientConfig>>; 3],
@@ -119,6 +120,23 @@ impl TlsKeys {
         self.0.load().roots.is_some()
     }
 
+    /// Why replicas that trust the same authorities would refuse this certificate, as a server's or as a client's.
+    /// The answer does not depend on the clock. Without a certificate or an authority it is `None`.
+    #[must_use]
+    pub fn replica_problem(&self) -> Option<String> {
+        let loaded = self.loaded();
+        let (own, others) = loaded.own.as_ref()?.cert.split_first()?;
+        let (roots, clients) = loaded.roots.clone().zip(loaded.clients.as_ref())?;
+        let time = UnixTime::since_unix_epoch(self.begins()?.duration_since(UNIX_EPOCH).ok()?);
+        let Some(name) = replica_name_in(own) else {
+            return Some(format!("it is for {:?}, and not for a replica", dns_names(own)));
+        };
+        let verified = ServerAnywhere::replica(roots)
+            .and_then(|servers| servers.verify_server_cert(own, others, &name, &[], time))
+            .and_then(|_| clients.verify_client_cert(own, others, time));
+        verified.err().map(|error| format!("the trusted authorities do not accept it ({error})"))
+    }
+
     pub(crate) fn loaded(&self) -> Arc<Loaded> {
         self.0.load_full()
     }
@@ -150,7 +168,7 @@ impl Loaded {
         if let (Some(path), Some(key_path)) = (&files.certificate, &files.key) {
             let chain = certificates(path, certificate)?;
             validities.extend(chain.iter().filter_map(validity_of));
-            own = Some(Arc::new(certified_key(path, chain, key_path, key)?.into()));
+            own = Some(Arc::new(certified_key(path, chain, key_path, key)?));
         }
         let server = own.as_ref().map(|own| server_config(own, clients.clone()));
         let server = server.transpose()?.map(Arc::new);
@@ -180,14 +198,18 @@ impl Loaded {
         };
         let config = match &self.own {
             None => builder.with_no_client_auth(),
-            Some(own) => builder.with_client_cert_resolver(own.clone()),
+            Some(own) => builder.with_client_cert_resolver(resolver(own)),
         };
         Ok(Arc::clone(made.get_or_init(|| Arc::new(config))))
     }
 }
 
+fn resolver(own: &Arc<CertifiedKey>) -> Arc<SingleCertAndKey> {
+    Arc::new(Arc::clone(own).into())
+}
+
 fn server_config(
-    own: &Arc<SingleCertAndKey>,
+    own: &Arc<CertifiedKey>,
     clients: Option<Arc<dyn ClientCertVerifier>>,
 ) -> Result<ServerConfig, rustls::Error> {
     let builder =
@@ -196,7 +218,7 @@ fn server_config(
         None => builder.with_no_client_auth(),
         Some(clients) => builder.with_client_cert_verifier(Arc::new(AnyClient(clients))),
     };
-    Ok(builder.with_cert_resolver(own.clone()))
+    Ok(builder.with_cert_resolver(resolver(own)))
 }
 
 fn certified_key(

@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::time::SystemTime;
 
-use rustls::pki_types::CertificateDer;
+use rustls::pki_types::{CertificateDer, ServerName};
 use x509_cert::Certificate;
 use x509_cert::der::Decode as _;
 use x509_cert::ext::pkix::SubjectAltName;
@@ -22,6 +22,11 @@ pub fn replica_name(id: u64) -> String {
 pub(crate) fn is_replica(name: &str) -> bool {
     let number = name.strip_suffix(REPLICA_DOMAIN);
     number.is_some_and(|number| number.parse::<u64>().is_ok())
+}
+
+/// The name that marks this certificate as a replica's, if it has one.
+pub(crate) fn replica_name_in(certificate: &CertificateDer<'_>) -> Option<ServerName<'static>> {
+    dns_names(certificate).into_iter().find(|name| is_replica(name))?.try_into().ok()
 }
 
 /// The DNS names of a certificate. The common name does not count: anybody may have chosen it.

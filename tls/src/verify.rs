@@ -12,7 +12,7 @@ use rustls::{
     SignatureScheme,
 };
 
-use crate::names::{dns_names, is_replica};
+use crate::names::replica_name_in;
 
 /// Whose certificate a client accepts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -108,10 +108,8 @@ impl ServerCertVerifier for ServerAnywhere {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let Self::Replica(verifier) = self else { return Ok(ServerCertVerified::assertion()) };
-        let name = dns_names(end_entity).into_iter().find(|name| is_replica(name));
-        let Some(name) = name.and_then(|name| ServerName::try_from(name).ok()) else {
-            return Err(CertificateError::ApplicationVerificationFailure.into());
-        };
+        let name =
+            replica_name_in(end_entity).ok_or(CertificateError::ApplicationVerificationFailure)?;
         verifier.verify_server_cert(end_entity, intermediates, &name, ocsp_response, now)
     }
 

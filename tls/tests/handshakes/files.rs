@@ -1,6 +1,7 @@
 //! The files of certificates and authorities: missing, wrong, renewed, or opened again.
 
 use std::fs;
+use std::time::SystemTime;
 
 use signpost_tls::issue::{Authority, IssueError};
 use signpost_tls::{AcceptedStream, ServerCheck, TlsClient, TlsError, TlsFiles, TlsKeys};
@@ -114,7 +115,17 @@ fn foreign_authority() -> (String, String) {
 fn the_end_of_the_first_certificate_is_known() {
     let authority = TestAuthority::new();
     let ends = authority.keys(&["server.example"]).ends().expect("there are two");
-    let left = ends.duration_since(std::time::SystemTime::now()).expect("it is in the future");
+    let left = ends.duration_since(SystemTime::now()).expect("it is in the future");
     assert!(left <= DAY && left > DAY / 2, "{left:?}");
     assert_eq!(TlsKeys::load(TlsFiles::default()).expect("nothing to read").ends(), None);
+}
+
+#[test]
+fn a_replicas_certificate_is_checked_against_its_own_trust_at_any_time() {
+    let (authority, foreign, now) = (TestAuthority::new(), TestAuthority::new(), SystemTime::now());
+    let early = authority.keys_for(&["1.replica.signpost"], now + DAY..now + 2 * DAY);
+    assert_eq!(early.replica_problem(), None);
+    let mixed = TlsFiles { authority: foreign.files().authority, ..authority.files() };
+    let problem = TlsKeys::load(mixed).expect("read").replica_problem();
+    assert!(problem.expect("another authority").contains("do not accept it"));
 }
