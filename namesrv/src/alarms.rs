@@ -20,7 +20,7 @@ pub(crate) const GROUP_WITHOUT_MASTER: &str = "group-without-master";
 /// Only the master of a broker group has all its messages.
 pub(crate) const GROUP_WITH_ONE_COPY: &str = "group-with-one-copy";
 
-/// A certificate of this replica ends soon, or has ended.
+/// A certificate of this replica ends soon, is outside its dates, or is refused by other replicas.
 pub(crate) const CERTIFICATE_ENDS: &str = "certificate-ends";
 /// This replica cannot decrypt the signing secrets.
 pub(crate) const SECRETS_KEY: &str = "secrets-key";

@@ -12,7 +12,7 @@ use super::request::{Answer, RenewalWithIdentity, Request};
 use super::upgrade::SUPPORTED_VERSION;
 use super::{NameService, planted};
 use crate::access::{ACCESS_VERSION, AccessChange, AccessMode, AccessRole, Caller, Identity, Need};
-use crate::alarms::MASS_EXPIRY;
+use crate::alarms::{CERTIFICATE_ENDS, MASS_EXPIRY, SECRETS_KEY};
 use crate::answers::{
     Alarm, Compared, Heartbeat, ModeChange, Patched, Registered, Renewed, StockRenewal,
     StockRenewalAnswer, UpgradeFinished, Written,
@@ -297,6 +297,11 @@ impl NameService {
             Request::ReleaseAlarm(kind) => {
                 let is_released = match &*kind {
                     MASS_EXPIRY => self.lessor.release_brake(),
+                    // These are raised once, so a release would hide the problem for good.
+                    CERTIFICATE_ENDS | SECRETS_KEY if self.alarms.stands(&kind) => {
+                        let why = format!("the alarm {kind} ends only when its cause is repaired");
+                        return Err(Unavailable::Refused(why).into());
+                    }
                     kind => self.alarms.clear(kind),
                 };
                 if !is_released {

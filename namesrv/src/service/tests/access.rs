@@ -201,6 +201,8 @@ async fn signing_keys_need_the_same_secrets_key_on_all_replicas() {
         pair.leader_log.proposed().into_iter().for_each(|command| drop(log.apply(command)));
         let alarms = service.alarms.list(3);
         assert!(alarms[0].kind == SECRETS_KEY && alarms[0].detail.contains(words), "{alarms:?}");
+        let released = service.by_operator().release_alarm(SECRETS_KEY.into(), deadline).await;
+        refused_with(released.expect_err("it stays"), 503, "only when its cause is repaired");
         refused_with(service.access.signer("ak").expect_err("no key"), 503, "ask another one");
         let refused = add(&service, "al", "secret").await.expect_err("it takes none");
         refused_with(refused, 503, "--secrets-key-file");
