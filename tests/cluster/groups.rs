@@ -239,9 +239,11 @@ async fn a_master_that_has_restarted_never_goes_on_in_its_old_epoch() {
     assert_eq!(restart(&first).await, (Some(2), Some(2)), "the slave may have more by now");
     assert_eq!(restart(&second).await, (Some(2), Some(3)), "nobody else is in sync");
 
-    let copy = GroupBroker::new(NAME, 2, &cluster.name_servers()).await;
-    let refused = copy.call(request::CONTROLLER_REGISTER_BROKER).await;
-    assert!(refused.remark.is_some_and(|why| why.contains("member 2 is alive at")));
+    for (id, reason) in [(2, "member 2 is alive at"), (3, "it would lose its messages")] {
+        let stranger = GroupBroker::new(NAME, id, &cluster.name_servers()).await;
+        let refused = stranger.call(request::CONTROLLER_REGISTER_BROKER).await;
+        assert!(refused.remark.is_some_and(|why| why.contains(reason)), "{reason}");
+    }
 }
 
 #[tokio::test]
@@ -262,4 +264,6 @@ async fn a_group_of_another_controller_keeps_its_master() {
     assert_eq!(master.told_of(2).await, 1_007);
     assert_eq!(routed_master(&cluster).await, Some(master.address.clone()));
     assert!(master.group().await.1.epoch > 1_000_000);
+    let late = GroupBroker::new(NAME, 3, &servers).await;
+    assert_eq!(late.call(request::CONTROLLER_REGISTER_BROKER).await.code, response::SUCCESS);
 }

@@ -9,7 +9,7 @@ use signpost_raft::machine::Index;
 use tokio::time::Instant;
 
 use super::evidence::GroupEvidence;
-use super::plan::{next_change, successor, why_no_master};
+use super::plan::{may_join, next_change, successor, why_no_master};
 use crate::access::{ACCESS_VERSION, Caller};
 use crate::answers::Written;
 use crate::errors::{ServiceError, Unavailable};
@@ -224,6 +224,9 @@ impl LockedGroup<'_> {
             if let Some(heard) = elsewhere.filter(|heard| heard.is_alive()) {
                 let address = heard.beat.address.clone();
                 return Err(refused(self.name, GroupRefusal::AliveElsewhere { id, address }));
+            }
+            if !may_join(&group, &evidence, id) {
+                return Err(refused(self.name, GroupRefusal::ForeignId(id)));
             }
             former_epoch = (group.master() == Some(id)).then_some(group.master_epoch);
         }

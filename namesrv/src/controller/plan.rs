@@ -32,9 +32,29 @@ pub(super) fn next_change(
     Some(GroupChange::Join { id: unknown.beat.id, address: unknown.beat.address.clone() })
 }
 
-/// A living broker that is not a member.
+/// A living broker that is not a member, and may become one.
 fn unknown_broker<'e>(group: &Group, evidence: &'e GroupEvidence) -> Option<&'e Heard> {
-    evidence.heard.iter().find(|of| of.is_alive() && !group.members.contains_key(&of.beat.id))
+    let is_unknown = |id| !group.members.contains_key(&id) && may_join(group, evidence, id);
+    evidence.heard.iter().find(|of| of.is_alive() && is_unknown(of.beat.id))
+}
+
+/// A stock broker that starts does not report its log, and cuts it to fit any master. So it may not join a foreign group.
+/// Ours report their logs, and refuse such a cut themselves.
+pub(super) fn may_join(group: &Group, evidence: &GroupEvidence, id: u64) -> bool {
+    !group.is_foreign(id)
+        || evidence.heard.iter().any(|of| of.beat.id == id && of.beat.progress.is_some())
+}
+
+/// Whether this broker at the awaited address may lack the master's store, as when a volume is not mounted. It has brought
+/// no id along, and its log is unknown, shorter than another one, or empty although the group has had a controller.
+fn may_lack_store(group: &Group, evidence: &GroupEvidence, id: u64) -> bool {
+    let bytes = |of: &Heard| Some(of.beat.progress?.max_offset);
+    let least =
+        evidence.heard.iter().filter_map(bytes).fold((group.master_epoch > 0).into(), i64::max);
+    matches!(group.mastership, Mastership::Awaited(_))
+        && !group.is_out_of_date()
+        && group.members.get(&id).is_some_and(|member| !member.check_code.is_empty())
+        && evidence.of(group, id).and_then(bytes) < Some(least)
 }
 
 fn next_master(
@@ -85,6 +105,7 @@ fn candidates<'e>(
 ) -> impl Iterator<Item = (u64, &'e Heard)> {
     let ids = group.members.keys().copied();
     let ids = ids.filter(|id| group.master() != Some(*id) && group.may_elect(*id));
+    let ids = ids.filter(|id| !may_lack_store(group, evidence, *id));
     ids.filter_map(|id| Some((id, evidence.of(group, id).filter(|heard| heard.is_recent())?)))
 }
 
@@ -107,8 +128,8 @@ pub(super) fn why_no_master(group: &Group, evidence: &GroupEvidence) -> Option<S
              replaced it. Start all members, or choose the one with the latest log with {FORCE}"
         ),
         Mastership::Awaited(address) => format!(
-            "its master was at {address}, and does not use this controller yet. Give that broker this \
-             controllerAddr, or accept losses with {FORCE}"
+            "its master was at {address}, and does not use this controller yet, or lacks its messages. Start that \
+             broker with this controllerAddr and its former store, or accept losses with {FORCE}"
         ),
         Mastership::Unknown => format!(
             "it was restored or had another controller, and it is not known which was the master. A master that still \

@@ -159,6 +159,27 @@ fn a_group_whose_brokers_know_a_later_epoch_elects_nobody_by_what_it_knew() {
 }
 
 #[test]
+fn a_broker_at_the_awaited_address_is_not_elected_without_the_messages() {
+    let with = |id, bytes: Option<i64>| {
+        let progress = bytes.map(|max_offset| Progress { epoch: -1, max_offset });
+        Heard { beat: Beat { progress, ..beat(id) }, ..heard(id, 0) }
+    };
+    for (master_epoch, own, slave, is_elected) in [
+        (0, None, None, false),
+        (0, Some(0), None, true),
+        (7, Some(0), None, false),
+        (0, Some(99), Some(100), false),
+        (7, Some(100), Some(100), true),
+    ] {
+        let mastership = Mastership::Awaited("a:1".into());
+        let group = Group { mastership, master_epoch, elections: Vec::new(), ..group() };
+        let elected = election(&group, vec![with(1, own), with(2, slave)]);
+        assert_eq!(elected.is_some(), is_elected, "{master_epoch}, {own:?}, {slave:?}");
+    }
+    assert_eq!(election(&group(), vec![heard(1, 0), with(5, None)]), None, "5 does not join");
+}
+
+#[test]
 fn only_the_same_broker_on_the_same_connection_is_heard_without_a_check() {
     let progress = Progress { epoch: 2, max_offset: 700 };
     let (cluster, name, address) = ("C", "a", "a:1");

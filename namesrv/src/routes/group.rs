@@ -148,7 +148,9 @@ pub enum GroupRefusal {
     Full,
     #[error("the id {0} is taken")]
     IdTaken(u64),
-    #[error("member {id} is alive at {address}; stop it, or start this broker with an empty store")]
+    #[error(
+        "member {id} is alive at {address}, and has the same id; stop the one that lacks the group's messages"
+    )]
     AliveElsewhere { id: u64, address: String },
     #[error("the caller is not its master")]
     NotMaster,
@@ -170,6 +172,11 @@ pub enum GroupRefusal {
     Alive(u64),
     #[error("member {0} is the master; elect another one first, or remove the whole group")]
     IsMaster(u64),
+    #[error(
+        "it has begun without this broker, whose id {0} is another controller's; as a slave it would lose its messages. To \
+         keep them, stop the old brokers and then the new ones, run `signpost groups clean NAME`, and start the old ones first"
+    )]
+    ForeignId(u64),
 }
 
 impl Group {
@@ -200,6 +207,13 @@ impl Group {
     /// Whether it has had a master under this controller, and has worked without it since, as after a restore.
     pub(crate) fn is_out_of_date(&self) -> bool {
         self.master().is_none() && !self.elections.is_empty()
+    }
+
+    /// Whether a broker with this id has another history than the master: the group was never taken over or restored, and
+    /// has not given the id.
+    pub(crate) fn is_foreign(&self, id: u64) -> bool {
+        let was_adopted = self.in_sync_epoch >= ADOPTION_STEP * ADOPTION_STEP;
+        self.master().is_some() && !was_adopted && id >= self.next_id
     }
 
     /// Whether this registration shows who its unknown master is.
