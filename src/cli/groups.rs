@@ -69,6 +69,11 @@ pub(crate) async fn run(options: &GroupsArgs, format: Format) -> Result<u8, Fail
         None => {
             let list = client.groups().await?.value;
             output::answer(format, &list, || members(&list.groups))?;
+            if list.groups.is_empty() {
+                output::complain(
+                    "signpost: no groups; if brokers wait to join one, `signpost cluster finish-upgrade` may be missing",
+                );
+            }
             return Ok(OK);
         }
         Some(Action::Clean { group, member, force }) => {

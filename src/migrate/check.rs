@@ -68,7 +68,13 @@ pub(super) async fn run(
     let servers: Vec<_> = stock.into_iter().chain(replicas).collect();
 
     let (states, differences) = survey(&servers, source, &namespaces).await;
-    let report = Report::new(source, states, namespaces, differences, options.limit);
+    let mut report = Report::new(source, states, namespaces, differences, options.limit);
+    if source == Side::Signpost
+        && target.client()?.groups().await.is_ok_and(|list| !list.value.groups.is_empty())
+    {
+        let note = "Signpost is the controller of broker groups: do not stop it before they have another one.";
+        report.notes.push(note.to_owned());
+    }
     output::answer(format, &report, || report.to_string())?;
     Ok(if report.ready { OK } else { FAILED })
 }

@@ -42,10 +42,10 @@ pub(super) enum Finding {
     /// The two sides have other values.
     Different,
     /// The destination has it as the source does, but some servers of the source lack it.
-    #[display("not on all servers that clients leave (harmless)")]
+    #[display("incomplete: not on all servers that clients leave (harmless)")]
     Incomplete,
     /// Only the destination has it.
-    #[display("only where clients go (harmless)")]
+    #[display("extra: only where clients go (harmless)")]
     Extra,
 }
 

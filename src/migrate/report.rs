@@ -52,7 +52,7 @@ pub(super) struct Report {
     counts: BTreeMap<Kind, KindCounts>,
     /// The worst of each kind.
     differences: Vec<Difference>,
-    notes: Vec<String>,
+    pub(super) notes: Vec<String>,
     next: Vec<String>,
 }
 
@@ -137,7 +137,8 @@ impl Report {
         } else if self.blocking(Kind::Route).next().is_some() {
             steps.push(
                 "Wait 30 s, in which all brokers register again. If routes still differ, repeat on both \
-                 sides what was done on one only: `mqadmin deleteTopic`, `wipeWritePerm` or `addWritePerm`."
+                 sides what was done on one only: `mqadmin deleteTopic`, `wipeWritePerm`, `addWritePerm`, or \
+                 `deleteKvConfig` for an order configuration."
                     .to_owned(),
             );
         }
