@@ -95,7 +95,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.job }} refuses calls."
-          description: GET /v1/access/refusals says whose, from where, and why.
+          description: The replicas log "a call was refused", with the caller and the reason.
 
   - name: signpost-brokers
     rules:

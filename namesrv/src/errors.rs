@@ -83,7 +83,9 @@ pub enum ServiceError {
     /// The request itself is wrong.
     #[error("{field}: expected {expected}")]
     Invalid { field: String, expected: String },
-    #[error("this call needs the admin token of this replica (<data-dir>/admin-token)")]
+    #[error(
+        "this call needs the admin token of this replica (<data-dir>/admin-token), or a valid admin credential"
+    )]
     Unauthorized,
     #[error("{0}")]
     NotFound(Missing),

@@ -91,7 +91,7 @@ pub(crate) enum AccessAction {
               hide_possible_values = true)]
         anonymous_reads: Option<bool>,
     },
-    /// Lists what was refused in the last 24 hours, or would have been in `mode enforced`
+    /// Lists what was refused, or would have been in `mode enforced`; a replica forgets it after 24 hours or a restart
     Refusals,
     /// Forgets that list, and shows what was in it
     Dismiss,

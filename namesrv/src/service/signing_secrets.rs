@@ -150,8 +150,9 @@ impl SigningSecrets {
             Some(_) => "its secrets key is not that of the replica that has taken them",
         };
         format!(
-            "this replica cannot decrypt {missing} signing secrets, because {cause}: give it the file that the others \
-             have (--secrets-key-file), and restart it"
+            "this replica cannot decrypt {missing} signing secrets, because {cause}: give it the key that has \
+             encrypted them (--secrets-key-file), and restart it. If that key is lost, revoke all signing keys, and run \
+             `signpost access broker-key --clear`"
         )
     }
 }

@@ -140,7 +140,9 @@ fn report_table(report: &ClusterReport) -> String {
                 table.row([node_id, role, term, &cell(*leader), applied, digest, http]);
             }
             ReplicaAnswer::Error(error) => {
-                table.row([&"", &"unreachable", &"", &"", &"", &"", http]);
+                let role =
+                    if error.starts_with("status 401") { "no-access" } else { "unreachable" };
+                table.row([&"", &role, &"", &"", &"", &"", http]);
                 notes.push_str(&format!("{http}: {error}\n"));
             }
         }

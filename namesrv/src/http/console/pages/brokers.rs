@@ -63,7 +63,7 @@ fn row(live: &Registration, left_ms: Option<u64>, is_drained: bool) -> Markup {
                     Some(left) => {
                         (bar(left, ttl_ms, if left < ttl_ms / 2 { "warn" } else { "good" })) (duration(left))
                     },
-                    None => { span.dim { "not told by the leader" } },
+                    None => { span.dim { "time left unknown" } },
                 }
                 span.dim { " / " (duration(ttl_ms)) }
             }

@@ -142,7 +142,7 @@ fn replicas(status: &ClusterStatus, states: &States) -> Markup {
             tr {
                 th scope="row" { (member.id) @if member.id == status.node_id { span.dim { " (this one)" } } }
                 @match state {
-                    Ok(state) => { (state_cells(state, states)) },
+                    Ok(state) => { (state_cells(state, states, status.leader == Some(member.id))) },
                     Err(NoState::Silent) => { td colspan="6" { span.tag.bad { "does not answer" } } },
                     Err(NoState::EarlierRelease) => {
                         td.dim colspan="6" { "runs an earlier release, which does not report its state" }
@@ -162,10 +162,10 @@ fn replicas(status: &ClusterStatus, states: &States) -> Markup {
     table("Replicas", &headings, rows)
 }
 
-fn state_cells(state: &ReplicaState, states: &States) -> Markup {
+fn state_cells(state: &ReplicaState, states: &States, leads: bool) -> Markup {
     let lag = lag(state, states);
     html! {
-        td { span.tag.good[state.role == "leader"] { (state.role) } }
+        td { span.tag.good[leads] { (state.role) @if state.role == "leader" && !leads { ", unconfirmed" } } }
         td.n { (state.term) }
         td.n { (count(state.applied)) }
         td.n.warn[lag > LAG_MAX] { (count(lag)) }
@@ -244,9 +244,10 @@ pub(super) async fn alarms(request: &PageRequest, caller: &AdmittedCaller) -> Pa
         h1 { "Alarms" }
         @match &alarms {
             Err(error) => { p.note.warn { "The alarms are not known: " (sentence(&error.to_string())) } },
-            Ok(alarms) if alarms.is_empty() => { p.note.good { "No alarm is raised." } },
+            Ok(alarms) if alarms.is_empty() => { p.note.good { "No alarm is raised at the leader." } },
             Ok(_) => { (table("Alarms", &["Alarm", "What has happened", "Raised", "Action"], rows)) },
         }
+        p { "Problems of the other replicas are on the " a href=(Section::Cluster.path()) { "first page" } "." }
     };
     Ok(Page::live(Section::Alarms, "Alarms", body))
 }
