@@ -114,12 +114,10 @@ pub struct BrokerConfig {
           value_parser = clap::value_parser!(u32).range(1..=1024))]
     pub default_topic_queues: u32,
     /// Topics at most; beyond it none is made
-    #[arg(long, value_name = "N", default_value = "10000",
-          value_parser = count(16..))]
+    #[arg(long, value_name = "N", default_value = "10000", value_parser = count(16..))]
     pub topics_max: usize,
     /// Consumer groups at most; beyond it none is made
-    #[arg(long, value_name = "N", default_value = "10000",
-          value_parser = count(1..))]
+    #[arg(long, value_name = "N", default_value = "10000", value_parser = count(1..))]
     pub groups_max: usize,
     /// Delays of the delay levels from 1 on (RocketMQ's messageDelayLevel); retries use them from
     /// level 3 on
@@ -137,21 +135,17 @@ pub struct BrokerConfig {
           value_parser = clap::value_parser!(u32).range(1..=1024))]
     pub reads_at_once: u32,
     /// Reads at once and waiting for their turn; beyond it they are answered SYSTEM_BUSY
-    #[arg(long, value_name = "N", default_value = "10000",
-          value_parser = count(1..))]
+    #[arg(long, value_name = "N", default_value = "10000", value_parser = count(1..))]
     pub reads_max: usize,
     /// Pulls that wait for messages; beyond it they are told to come back soon (FLOW_CONTROL)
-    #[arg(long, value_name = "N", default_value = "100000",
-          value_parser = count(1..))]
+    #[arg(long, value_name = "N", default_value = "100000", value_parser = count(1..))]
     pub held_pulls_max: usize,
     /// Connections at once; further ones wait
-    #[arg(long, value_name = "N", default_value = "10000",
-          value_parser = count(1..))]
+    #[arg(long, value_name = "N", default_value = "10000", value_parser = count(1..))]
     pub connections_max: usize,
     /// Requests of one connection being answered at once, held pulls among them (three quarters
     /// of it at most); further ones are not read yet
-    #[arg(long, value_name = "N", default_value = "4096",
-          value_parser = count(4..))]
+    #[arg(long, value_name = "N", default_value = "4096", value_parser = count(4..))]
     pub in_flight_max: usize,
     /// Where to serve metrics for Prometheus, under /metrics, over HTTP [default: nowhere]
     #[arg(long, value_name = "HOST:PORT", value_parser = parse_host_port)]

@@ -3,7 +3,6 @@
 //! A stop: take no more messages, unregister, answer the requests that are under way, store what is queued, write the
 //! tables, exit.
 
-use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -207,14 +206,22 @@ async fn close(service: Arc<Service>) {
 }
 
 /// Why a broker has ended.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
 pub enum Exit {
     /// It was asked to.
+    #[display("{}", match unregistered {
+        true => "stopped and unregistered",
+        false => "stopped; the name cluster was not reached, the registration expires",
+    })]
     Stopped {
         /// Whether the name cluster acknowledged that the registration is gone; else it expires.
         unregistered: bool,
     },
     /// Another process holds this broker's identity.
+    #[display(
+        "another process with this cluster, name and id has registered with a higher \
+         incarnation: stopped serving; only one of them may run"
+    )]
     Superseded,
     /// It cannot continue, for example because the commit log failed. A restart finds out what is stored.
     Failed(String),
@@ -224,21 +231,5 @@ impl Exit {
     /// Whether nothing went wrong.
     pub fn is_clean(&self) -> bool {
         matches!(self, Self::Stopped { .. })
-    }
-}
-
-impl fmt::Display for Exit {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Stopped { unregistered: true } => f.write_str("stopped and unregistered"),
-            Self::Stopped { unregistered: false } => {
-                f.write_str("stopped; the name cluster was not reached, the registration expires")
-            }
-            Self::Superseded => f.write_str(
-                "another process with this cluster, name and id has registered with a higher \
-                 incarnation: stopped serving; only one of them may run",
-            ),
-            Self::Failed(reason) => f.write_str(reason),
-        }
     }
 }

@@ -196,7 +196,7 @@ impl Scenario {
         if self.round_trip_ms > 0 && self.network != NetworkKind::Proxies {
             return Err("round-trip-ms: it needs network = 'proxies'".to_owned());
         }
-        let Some(kind) = MessageRunKind::of(&self.faults).map(MessageRunKind::name) else {
+        let Some(kind) = MessageRunKind::of(&self.faults) else {
             return self.kinds().map(|_| ());
         };
         if self.faults.len() > 1 {

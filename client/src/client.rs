@@ -1,6 +1,5 @@
 //! [`Client`]: the calls of the HTTP API. They are in the files under `client/`.
 
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -33,16 +32,11 @@ pub(crate) use tables::waiting_request;
 /// A client that was given several replicas follows the cluster's members, so it also finds replicas that replace
 /// those. Each answer says whether the membership has changed. A client of a single replica does this only while it keeps
 /// a lease or watches routes. A client with an admin token asks only the replicas that it was given.
-#[derive(Clone)]
+#[derive(derive_more::Debug, Clone)]
+#[debug("Client {{ replicas: {:?}, .. }}", self.replicas())]
 pub struct Client {
     pub(crate) shared: Arc<Shared>,
     call_timeout: Duration,
-}
-
-impl fmt::Debug for Client {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Client").field("replicas", &self.replicas()).finish_non_exhaustive()
-    }
 }
 
 /// Result of a call. Reads never fail with [`CallError::Unknown`].

@@ -80,18 +80,13 @@ impl ReplicaPlan {
 }
 
 /// Names one process: a replica by its number, a broker by its name.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, derive_more::From)]
+#[from(&str)]
 pub struct ProcessName(pub(crate) String);
 
 impl From<u64> for ProcessName {
     fn from(replica: u64) -> ProcessName {
         ProcessName(replica_name(replica))
-    }
-}
-
-impl From<&str> for ProcessName {
-    fn from(broker: &str) -> ProcessName {
-        ProcessName(broker.to_owned())
     }
 }
 

@@ -128,7 +128,7 @@ pub(crate) fn unix_ms(time: SystemTime) -> i64 {
 }
 
 /// How much a pull may bring.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Amount {
     pub(crate) messages: usize,
     pub(crate) bytes: usize,

@@ -1,6 +1,5 @@
 //! How a send ended.
 
-use std::fmt;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
@@ -181,13 +180,9 @@ impl SendError {
 
 /// An async send that is under way. Awaiting it returns its outcome. Dropping it does not stop the send.
 #[must_use = "the outcome of the send is told here only"]
+#[derive(derive_more::Debug)]
+#[debug("Pending {{ is_finished: {} }}", _0.is_finished())]
 pub struct Pending<T = Sent>(pub(crate) JoinHandle<Result<T, SendError>>);
-
-impl<T> fmt::Debug for Pending<T> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Pending").field("is_finished", &self.0.is_finished()).finish()
-    }
-}
 
 impl<T> Future for Pending<T> {
     type Output = Result<T, SendError>;

@@ -1,6 +1,5 @@
 //! [`Producer`]: the public API.
 
-use std::fmt;
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::sync::atomic::AtomicU16;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -25,7 +24,8 @@ use crate::routes::Routes;
 use crate::selector::QueueSelector;
 
 /// Sends messages. All clones are the same producer. It ends when the last clone is dropped and no send is under way.
-#[derive(Clone)]
+#[derive(derive_more::Debug, Clone)]
+#[debug("Producer {{ group: {:?}, .. }}", _0.config.group)]
 pub struct Producer(Arc<ProducerState>);
 
 pub(crate) struct ProducerState {
@@ -42,12 +42,6 @@ pub(crate) struct ProducerState {
     pub(crate) counter: AtomicU16,
     background: TaskTracker,
     stop_background: DropGuard,
-}
-
-impl fmt::Debug for Producer {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Producer").field("group", &self.0.config.group).finish_non_exhaustive()
-    }
 }
 
 impl Producer {

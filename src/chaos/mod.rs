@@ -164,7 +164,7 @@ async fn show(seen: oneshot::Receiver<Watch>, duration: Duration) {
         ticks.tick().await;
         let faults = lock(&live.clients.recorder.faults).clone();
         let going_on =
-            faults.iter().filter(|one| one.ended.is_none()).map(|one| one.kind.name()).join(", ");
+            faults.iter().filter(|one| one.ended.is_none()).map(|one| one.kind).join(", ");
         let leader = live.leader().map_or("no leader".to_owned(), |(_, id)| format!("{id} leads"));
         bar.set_position(live.clients.recorder.now().as_secs().min(duration.as_secs()));
         bar.set_message(format!(

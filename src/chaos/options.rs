@@ -113,7 +113,7 @@ pub(super) fn scenario(options: &ChaosArgs) -> Result<Scenario, Failure> {
     }
     if let (Some(kind), None) = (MessageRunKind::of(&scenario.faults), &options.scenario) {
         // One producer learns of new routes at once, and the other one polls.
-        (scenario.name, scenario.producers) = (kind.name().to_owned(), 2);
+        (scenario.name, scenario.producers) = (kind.to_string(), 2);
     }
     scenario.access = match options.access.as_deref() {
         Some("open") => AccessChoice::Open,

@@ -5,10 +5,10 @@ use itertools::Itertools as _;
 use serde::{Deserialize, Serialize};
 
 macro_rules! kinds {
-    ($($(#[$doc:meta])* $kind:ident = $name:literal in $group:ident, $lane:ident, $from:literal .. $to:literal;)*) => {
-        /// A kind of fault.
+    ($($(#[$doc:meta])* $kind:ident in $group:ident, $lane:ident, $from:literal .. $to:literal;)*) => {
+        /// A kind of fault. It is displayed as it is written on the command line and in scenarios.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Display, Serialize, Deserialize)]
-        #[display("{}", self.name())]
+        #[display(rename_all = "kebab-case")]
         #[serde(rename_all = "kebab-case")]
         pub enum FaultKind {
             $($(#[$doc])* $kind,)*
@@ -16,12 +16,6 @@ macro_rules! kinds {
 
         impl FaultKind {
             pub(crate) const ALL: &[FaultKind] = &[$(FaultKind::$kind,)*];
-
-            /// As it is written on the command line and in scenarios.
-            #[must_use]
-            pub fn name(self) -> &'static str {
-                match self { $(FaultKind::$kind => $name,)* }
-            }
 
             pub(crate) fn group(self) -> Group {
                 match self { $(FaultKind::$kind => Group::$group,)* }
@@ -42,87 +36,87 @@ macro_rules! kinds {
 
 kinds! {
     /// kill -9 of the leader.
-    KillLeader = "kill-leader" in Kill, Cluster, 300 .. 1500;
+    KillLeader in Kill, Cluster, 300 .. 1500;
     /// kill -9 of a follower.
-    KillFollower = "kill-follower" in Kill, Cluster, 300 .. 1500;
+    KillFollower in Kill, Cluster, 300 .. 1500;
     /// kill -9 of the leader and as many followers as make a majority.
-    KillMajority = "kill-majority" in Kill, Cluster, 300 .. 1200;
+    KillMajority in Kill, Cluster, 300 .. 1200;
     /// kill -9 of all replicas at once.
-    KillAll = "kill-all" in Restart, Cluster, 100 .. 600;
+    KillAll in Restart, Cluster, 100 .. 600;
     /// One replica after the other stops gracefully and starts again.
-    RollingRestart = "rolling-restart" in Restart, Cluster, 50 .. 100;
+    RollingRestart in Restart, Cluster, 50 .. 100;
     /// Leadership is handed to another voter.
-    Transfer = "transfer" in Transfer, Cluster, 50 .. 200;
+    Transfer in Transfer, Cluster, 50 .. 200;
     /// SIGSTOP of the leader for longer than an election takes.
-    PauseLeader = "pause-leader" in Pause, Cluster, 900 .. 2000;
+    PauseLeader in Pause, Cluster, 900 .. 2000;
     /// The same for a moment that no election fits in.
-    PauseLeaderShort = "pause-leader-short" in Pause, Cluster, 40 .. 120;
+    PauseLeaderShort in Pause, Cluster, 40 .. 120;
     /// SIGSTOP of a follower.
-    PauseFollower = "pause-follower" in Pause, Cluster, 600 .. 1800;
+    PauseFollower in Pause, Cluster, 600 .. 1800;
     /// The leader reaches no other replica, nor they it.
-    MinorityLeader = "minority-leader" in Network, Cluster, 800 .. 2000;
+    MinorityLeader in Network, Cluster, 800 .. 2000;
     /// The same for a follower.
-    IsolatedFollower = "isolated-follower" in Network, Cluster, 600 .. 2000;
+    IsolatedFollower in Network, Cluster, 600 .. 2000;
     /// The replicas fall into two halves, the leader in the smaller one.
-    Split = "split" in Network, Cluster, 800 .. 2000;
+    Split in Network, Cluster, 800 .. 2000;
     /// What the leader sends to the others is lost.
-    MuteLeader = "mute-leader" in Network, Cluster, 800 .. 2000;
+    MuteLeader in Network, Cluster, 800 .. 2000;
     /// What the others send to the leader is lost.
-    DeafLeader = "deaf-leader" in Network, Cluster, 800 .. 2000;
+    DeafLeader in Network, Cluster, 800 .. 2000;
     /// What the others send to a follower is lost.
-    DeafFollower = "deaf-follower" in Network, Cluster, 600 .. 1800;
+    DeafFollower in Network, Cluster, 600 .. 1800;
     /// Two halves that do not reach each other, and one replica that both reach.
-    Bridge = "bridge" in Network, Cluster, 800 .. 2000;
+    Bridge in Network, Cluster, 800 .. 2000;
     /// Each replica reaches a majority, no two the same one.
-    Ring = "ring" in Network, Cluster, 800 .. 2000;
+    Ring in Network, Cluster, 800 .. 2000;
     /// The leader is cut off and comes back, again and again.
-    Flapping = "flapping" in Network, Cluster, 2000 .. 3000;
+    Flapping in Network, Cluster, 2000 .. 3000;
     /// Everything between replicas takes long.
-    SlowLinks = "slow-links" in Network, Cluster, 1000 .. 2500;
+    SlowLinks in Network, Cluster, 1000 .. 2500;
     /// A part of what replicas send to each other is lost.
-    LossyLinks = "lossy-links" in Network, Cluster, 1000 .. 2500;
+    LossyLinks in Network, Cluster, 1000 .. 2500;
     /// Replicas are 80 ms away from each other, there and back.
-    FarLinks = "far-links" in Network, Cluster, 1000 .. 2500;
+    FarLinks in Network, Cluster, 1000 .. 2500;
     /// A replica's log goes to a file system without room. It is to go on, and to stop when it is asked to.
-    LogFull = "log-full" in Logs, Cluster, 1000 .. 2000;
+    LogFull in Logs, Cluster, 1000 .. 2000;
     /// The same, with a log that goes to a pipe whose reader has ended.
-    LogClosed = "log-closed" in Logs, Cluster, 1000 .. 2000;
+    LogClosed in Logs, Cluster, 1000 .. 2000;
     /// The same, with a pipe that is full and that nobody reads.
-    LogStalled = "log-stalled" in Logs, Cluster, 1000 .. 2000;
+    LogStalled in Logs, Cluster, 1000 .. 2000;
     /// A replica starts again on other ports.
-    NewAddress = "new-address" in Addresses, Cluster, 100 .. 400;
+    NewAddress in Addresses, Cluster, 100 .. 400;
     /// Several replicas, or all, start again on other ports at once.
-    NewAddresses = "new-addresses" in Addresses, Cluster, 100 .. 400;
+    NewAddresses in Addresses, Cluster, 100 .. 400;
     /// A replica's file system is full.
-    DiskFull = "disk-full" in Disk, Cluster, 800 .. 1500;
+    DiskFull in Disk, Cluster, 800 .. 1500;
     /// A stopped replica's files are damaged. It is to stop with a clear message, and is replaced.
-    DiskDamaged = "disk-damaged" in Disk, Members, 100 .. 300;
+    DiskDamaged in Disk, Members, 100 .. 300;
     /// A replica dies for ever, and another one takes its place.
-    ReplaceDead = "replace-dead" in Members, Members, 100 .. 300;
+    ReplaceDead in Members, Members, 100 .. 300;
     /// The leader is removed from the cluster while it leads, and another replica is added.
-    ReplaceLeader = "replace-leader" in Members, Members, 100 .. 300;
+    ReplaceLeader in Members, Members, 100 .. 300;
     /// A replica is added, and removed again.
-    Grow = "grow" in Members, Members, 500 .. 1500;
+    Grow in Members, Members, 500 .. 1500;
     /// A replica is removed, and another one added later.
-    Shrink = "shrink" in Members, Members, 500 .. 1500;
+    Shrink in Members, Members, 500 .. 1500;
     /// A follower is away until the log that it lacks is gone, and needs a snapshot.
-    Starve = "starve" in Snapshot, Cluster, 200 .. 500;
+    Starve in Snapshot, Cluster, 200 .. 500;
     /// The same for much longer: brokers crash meanwhile.
-    LongAway = "long-away" in Snapshot, Cluster, 7000 .. 10000;
+    LongAway in Snapshot, Cluster, 7000 .. 10000;
     /// A replica starts again on a monotonic clock that has jumped ahead by hours.
-    ClockJump = "clock-jump" in Clock, Cluster, 100 .. 400;
+    ClockJump in Clock, Cluster, 100 .. 400;
     /// An embedded broker is killed and comes back, before or after its lease has ended.
-    BrokerChurn = "broker-churn" in Brokers, Brokers, 300 .. 4000;
+    BrokerChurn in Brokers, Brokers, 300 .. 4000;
     /// The leader is killed, and hundreds of brokers register at once.
-    RegisterStorm = "register-storm" in Brokers, Members, 300 .. 800;
+    RegisterStorm in Brokers, Members, 300 .. 800;
     /// A stock broker's process ends, and starts again at once or when its route has gone.
-    StockBrokerCrash = "stock-broker-crash" in Brokers, Brokers, 100 .. 600;
+    StockBrokerCrash in Brokers, Brokers, 100 .. 600;
     /// The load balancer before port 9876 ends with all its connections, and starts again.
-    BalancerRestart = "balancer-restart" in Brokers, Brokers, 100 .. 1500;
+    BalancerRestart in Brokers, Brokers, 100 .. 1500;
     /// A stock broker registers so many topics that they take megabytes.
-    LargeRegistration = "large-registration" in Brokers, Members, 300 .. 800;
+    LargeRegistration in Brokers, Members, 300 .. 800;
     /// Access control is not enforced for a while.
-    AccessMode = "access-mode" in Access, Access, 200 .. 2000;
+    AccessMode in Access, Access, 200 .. 2000;
 }
 
 /// Kinds that one asks for together. The list above says which belong to each.
@@ -173,7 +167,7 @@ impl FaultKind {
     /// there are.
     pub(crate) fn named(name: &str) -> Result<Vec<FaultKind>, String> {
         let is_meant =
-            |kind: &FaultKind| ["all", kind.name(), &kind.group().to_string()].contains(&name);
+            |kind: &Self| ["all", &kind.to_string(), &kind.group().to_string()].contains(&name);
         let meant: Vec<FaultKind> = FaultKind::ALL.iter().copied().filter(is_meant).collect();
         if !meant.is_empty() || name == "none" {
             return Ok(meant);
@@ -187,8 +181,9 @@ impl FaultKind {
     }
 }
 
-/// What a run that judges messages is about.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// What a run that judges messages is about. It is displayed as its name in `--faults`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Display)]
+#[display(rename_all = "kebab-case")]
 pub enum MessageRunKind {
     /// Brokers without slaves, name replicas and consumers are killed.
     Consumers,
@@ -197,19 +192,10 @@ pub enum MessageRunKind {
 }
 
 impl MessageRunKind {
-    /// Its name in `--faults`.
-    #[must_use]
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Consumers => "consumers",
-            Self::BrokerFailover => "broker-failover",
-        }
-    }
-
     /// The kind that these faults name, if they name one.
     #[must_use]
     pub fn of(faults: &[String]) -> Option<Self> {
-        let is_named = |kind: &Self| faults.iter().any(|name| name == kind.name());
+        let is_named = |kind: &Self| faults.contains(&kind.to_string());
         [Self::Consumers, Self::BrokerFailover].into_iter().find(is_named)
     }
 }
@@ -221,9 +207,9 @@ mod tests {
     #[test]
     fn names_are_read_as_they_are_written_and_none_is_ambiguous() {
         for kind in FaultKind::ALL {
-            assert_eq!(FaultKind::named(kind.name()), Ok(vec![*kind]));
+            assert_eq!(FaultKind::named(&kind.to_string()), Ok(vec![*kind]));
             let json = serde_json::to_value(kind).expect("JSON");
-            assert_eq!(json, kind.name());
+            assert_eq!(json, kind.to_string());
         }
         assert_eq!(FaultKind::named("none"), Ok(Vec::new()));
         assert_eq!(FaultKind::named("all").as_deref(), Ok(FaultKind::ALL));

@@ -64,9 +64,9 @@ pub fn page(run: &Run, judgement: &Judgement, command: &str) -> String {
 /// The page of a run that judges messages.
 #[must_use]
 pub fn messages(run: &MessageRun, judgement: &Judgement, command: &str) -> String {
-    let mut page = head(judgement.verdict, run.kind.name());
+    let mut page = head(judgement.verdict, &run.kind.to_string());
     let (replicas, network) = (run.scenario.replicas, escaped(&run.network));
-    page += &format!("<p class=dim>Faults <b>{}</b>. ", run.kind.name());
+    page += &format!("<p class=dim>Faults <b>{}</b>. ", run.kind);
     page += &format!("{replicas} replicas, {network}; seed {}.</p>", run.seed);
     let tiles = ["faults", "sends acknowledged", "unknown outcomes", "deliveries, repeated"];
     let count = |what| judgement.coverage.get(what);

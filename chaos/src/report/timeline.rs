@@ -163,7 +163,7 @@ fn faults(picture: &mut Picture, run: &Run) {
             let title = format!("{}{failed}: replicas {nodes} {}", record.kind, record.note);
             picture.bar(record.began, until, color, &title);
             let free = records.get(at + 1).map_or(run.ended, |next| next.began);
-            picture.label(record.began, until, free, record.kind.name());
+            picture.label(record.began, until, free, &record.kind.to_string());
         }
         picture.y += ROW;
     }

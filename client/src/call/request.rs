@@ -11,9 +11,10 @@ use crate::outcome::{CallError, Cause};
 use crate::types::headers::encode_name;
 
 /// Whether a request may be sent again when its first attempt may have been executed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum RequestKind {
     /// Yes, and to several replicas at once, because it changes nothing.
+    #[default]
     Read,
     /// Yes, because the name service recognises a repetition by its incarnation and seq.
     Idempotent,
@@ -22,9 +23,10 @@ pub(crate) enum RequestKind {
 }
 
 /// The lowest index that an answer may have.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Floor {
     /// Any index.
+    #[default]
     None,
     /// Any index, and the session does not note it, because the answer does not come from the tables.
     NotIndexed,
@@ -35,7 +37,7 @@ pub(crate) enum Floor {
 }
 
 /// A request, independent of the replica that it goes to.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Request {
     pub(crate) method: Method,
     pub(crate) path: String,
@@ -63,20 +65,7 @@ pub(crate) struct Request {
 impl Request {
     /// A read (`GET`).
     pub(crate) fn read(path: impl Into<String>, floor: Floor) -> Self {
-        Self {
-            method: Method::GET,
-            path: path.into(),
-            query: Vec::new(),
-            body: Bytes::new(),
-            kind: RequestKind::Read,
-            floor,
-            wait: Duration::ZERO,
-            history_bound: false,
-            also_an_answer: None,
-            admin: false,
-            refused_for_good: false,
-            chooses_replica: true,
-        }
+        Self { path: path.into(), floor, chooses_replica: true, ..Self::default() }
     }
 
     /// A write that is not repeated when it may have been executed.

@@ -25,7 +25,7 @@ use crate::error::{Error, check_group, check_name};
 const RETRIES: u32 = 16;
 
 /// What a consumer was told.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Settings {
     pub(super) group: String,
     pub(super) client_id: String,
@@ -52,18 +52,11 @@ impl Settings {
         Self {
             group,
             client_id: format!("signpost@{}#{random:016x}", std::process::id()),
-            subscriptions: BTreeMap::new(),
-            start_from: StartFrom::default(),
-            allocation: Allocation::default(),
-            is_ordered: false,
-            is_broadcast: false,
-            is_pull: false,
-            leaves_retries: false,
-            max_retries: None,
             retry_pause: Duration::from_secs(1),
             buffer: Amount { messages: 1000, bytes: 16 << 20 },
             commit_interval: Duration::from_secs(1),
             handover_timeout: Duration::from_secs(10),
+            ..Self::default()
         }
     }
 

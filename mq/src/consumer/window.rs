@@ -39,8 +39,7 @@ pub(super) struct Window<T> {
 
 impl<T> Default for Window<T> {
     fn default() -> Self {
-        let (entries, waiting) = Default::default();
-        let unfinished = Amount { messages: 0, bytes: 0 };
+        let (entries, waiting, unfinished) = Default::default();
         Self { next: 0, entries, first: 0, waiting, unfinished, in_hand: 0 }
     }
 }
