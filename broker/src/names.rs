@@ -1,7 +1,7 @@
 //! Names of topics, groups and brokers: which ones are legal, and which topics belong to the broker itself.
 //! Source: RocketMQ `TopicValidator`.
 
-use signpost_remoting::message::{MAX_TOPIC_BYTES, has_legal_characters};
+use signpost_remoting::message::{FORBIDDEN_TOPICS, MAX_TOPIC_BYTES, has_legal_characters};
 
 use crate::refused::Refused;
 use crate::store::{COMMIT_MARK_TOPIC, DELETION_TOPIC, QUEUE_ENDS_TOPIC};
@@ -16,18 +16,6 @@ pub(crate) const TRACE_TOPIC: &str = "RMQ_SYS_TRACE_TOPIC";
 pub(crate) const RETRY_PREFIX: &str = "%RETRY%";
 /// A group's dead-letter topic has this prefix: it holds messages that the group could not consume.
 pub(crate) const DEAD_LETTER_PREFIX: &str = "%DLQ%";
-/// Topics that clients may not send to.
-const FORBIDDEN: [&str; 9] = [
-    SCHEDULE_TOPIC,
-    "RMQ_SYS_TRANS_HALF_TOPIC",
-    "RMQ_SYS_TRANS_OP_HALF_TOPIC",
-    "TRANS_CHECK_MAX_TIME_TOPIC",
-    "SELF_TEST_TOPIC",
-    "OFFSET_MOVED_EVENT",
-    COMMIT_MARK_TOPIC,
-    DELETION_TOPIC,
-    QUEUE_ENDS_TOPIC,
-];
 
 /// Whether a name is legal: letters, digits, `%`, `|`, `-`, `_`, at most 127 bytes. The error continues a sentence
 /// that begins with the name's role.
@@ -54,7 +42,8 @@ pub(crate) fn check_group(name: &str) -> Result<(), Refused> {
 
 /// Whether clients must not send to a topic of that name.
 pub(crate) fn is_forbidden(name: &str) -> bool {
-    FORBIDDEN.contains(&name)
+    FORBIDDEN_TOPICS.contains(&name)
+        || [COMMIT_MARK_TOPIC, DELETION_TOPIC, QUEUE_ENDS_TOPIC].contains(&name)
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use signpost_remoting::message::{
-    MAX_PROPERTIES_BYTES, MAX_TOPIC_BYTES, has_legal_characters, properties,
+    FORBIDDEN_TOPICS, MAX_PROPERTIES_BYTES, MAX_TOPIC_BYTES, has_legal_characters, properties,
 };
 
 /// Properties that the producer or the broker set themselves.
@@ -22,16 +22,6 @@ const RESERVED: &[&str] = &[
     "MIN_OFFSET",
     "MAX_OFFSET",
     properties::ORIGIN_MESSAGE_ID,
-];
-
-/// Topics that only brokers write to (RocketMQ `TopicValidator.isNotAllowedSendTopic`).
-const FORBIDDEN_TOPICS: &[&str] = &[
-    "SCHEDULE_TOPIC_XXXX",
-    "RMQ_SYS_TRANS_HALF_TOPIC",
-    "RMQ_SYS_TRANS_OP_HALF_TOPIC",
-    "TRANS_CHECK_MAX_TIME_TOPIC",
-    "SELF_TEST_TOPIC",
-    "OFFSET_MOVED_EVENT",
 ];
 
 /// A message to be sent.

@@ -145,6 +145,16 @@ fn within(name: &'static str, bytes: usize, limit: usize) -> Result<(), MessageE
     if bytes <= limit { Ok(()) } else { Err(MessageError::TooLong { name, bytes, limit }) }
 }
 
+/// Topics that only brokers write to (RocketMQ `TopicValidator.isNotAllowedSendTopic`).
+pub const FORBIDDEN_TOPICS: &[&str] = &[
+    "SCHEDULE_TOPIC_XXXX",
+    "RMQ_SYS_TRANS_HALF_TOPIC",
+    "RMQ_SYS_TRANS_OP_HALF_TOPIC",
+    "TRANS_CHECK_MAX_TIME_TOPIC",
+    "SELF_TEST_TOPIC",
+    "OFFSET_MOVED_EVENT",
+];
+
 /// Whether RocketMQ allows these characters in the name of a topic or a group: letters, digits, and any of `% | - _`.
 pub fn has_legal_characters(name: &str) -> bool {
     name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"%|-_".contains(&byte))
