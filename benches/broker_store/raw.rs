@@ -74,5 +74,5 @@ pub(crate) fn reads(paths: &[PathBuf], end: u64, span: Duration) -> Result<f64> 
 
 /// CPU time of this process so far, of all its threads, in user and system mode.
 pub(crate) fn cpu_time() -> Result<Duration> {
-    Ok(signpost_local::usage::cpu_time(std::process::id())?)
+    Ok(signpost_local::usage::cpu_time(&[std::process::id()])?)
 }

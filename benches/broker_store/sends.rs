@@ -176,7 +176,7 @@ pub(crate) async fn with_copies(options: &Options) -> Result<()> {
             more.extend(plan::options([("name", "pair"), ("ha-listen", "127.0.0.1:0")]));
             more.extend(plan::options([("replicate", "sync"), ("min-in-sync", "2")]));
         }
-        cluster.start_broker(process, address, more)?;
+        cluster.start_broker(&[], process, address, more)?;
         Ok(address)
     };
     let (single, master) = (start("single", false)?, start("master", true)?);
@@ -202,9 +202,9 @@ pub(crate) async fn with_copies(options: &Options) -> Result<()> {
     for _ in 0..options.rounds {
         let mut row = Vec::new();
         for (peers, pids) in &lanes {
-            let (began, before) = (Instant::now(), cpu_time(pids)?);
+            let (began, before) = (Instant::now(), usage::cpu_time(pids)?);
             let rate = sends(peers, &body, options.lane()).await?;
-            let cores = (cpu_time(pids)? - before).as_secs_f64() / began.elapsed().as_secs_f64();
+            let cores = (usage::cpu_time(pids)? - before).div_duration_f64(began.elapsed());
             row.extend([rate, cores * 1e6 / rate]);
         }
         rounds.add(row);
@@ -213,8 +213,4 @@ pub(crate) async fn with_copies(options: &Options) -> Result<()> {
     report::at_least("rate, the pair's ÷ one broker's", rounds.ratio(0, 2), 0.4);
     report::at_most("CPU time, the pair's ÷ one broker's", rounds.ratio(1, 3), 2.2);
     Ok(())
-}
-
-fn cpu_time(pids: &[u32]) -> Result<Duration> {
-    pids.iter().map(|pid| Ok(usage::cpu_time(*pid)?)).sum()
 }

@@ -98,5 +98,5 @@ async fn drain(mq: &Client, group: &str, count: u64) -> Result<(Duration, Durati
 }
 
 fn cpu_time() -> Duration {
-    signpost_local::usage::cpu_time(std::process::id()).expect("Linux")
+    signpost_local::usage::cpu_time(&[std::process::id()]).expect("Linux")
 }

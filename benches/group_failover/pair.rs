@@ -183,7 +183,7 @@ impl Pair {
             own.insert("token-file".into(), file.display().to_string());
         }
         let (name, address) = (MEMBERS[broker], self.probe.brokers[broker]);
-        self.place.local.start_broker(name, address, own).expect("it starts");
+        self.place.local.start_broker(&[], name, address, own).expect("it starts");
     }
 
     async fn stock_controller(&self, own: usize) -> Process {

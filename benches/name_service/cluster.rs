@@ -1,13 +1,9 @@
 //! Three replicas of the real program on loopback, and what benchmarks ask of them.
 
 use std::path::PathBuf;
-use std::time::Duration;
 
 use clap::Args;
-use hyper::Method;
 use signpost_client::Client;
-use signpost_local::http::Request;
-use signpost_local::{http, usage};
 use signpost_testkit::credentials::TOKEN;
 use signpost_testkit::wait::PATIENCE;
 
@@ -88,13 +84,7 @@ impl Cluster {
     }
 
     pub(crate) async fn snapshot(&self, id: u64) -> Result<()> {
-        let request = Request::new(Method::POST, "/v1/cluster/snapshot", None);
-        let request = Request { token: Some(self.token(id)), ..request };
-        let answer = http::send(self.http(id), &request, PATIENCE).await?;
-        match answer.status {
-            200..=299 => Ok(()),
-            status => Err(format!("status {status}: {}", answer.text()).into()),
-        }
+        Ok(self.admin(id).with_timeout(PATIENCE).snapshot().await.map(drop)?)
     }
 }
 
@@ -103,9 +93,4 @@ pub(crate) struct LogCounters {
     pub(crate) entries: f64,
     pub(crate) bytes: f64,
     pub(crate) syncs: f64,
-}
-
-/// The CPU time that these processes have used so far.
-pub(crate) fn cpu_time(pids: &[u32]) -> Result<Duration> {
-    pids.iter().map(|pid| Ok(usage::cpu_time(*pid)?)).sum()
 }

@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use clap::Args;
+use signpost_local::usage::cpu_time;
 use signpost_testkit::group_broker::GroupBroker;
 use signpost_testkit::report;
 use tokio::time::{Instant, sleep};
@@ -85,7 +86,7 @@ pub(crate) async fn run(options: &GroupsArgs) -> Result<()> {
 
 /// The share of a core that each of these processes uses in the next seconds.
 async fn shares<const N: usize>(pids: [u32; N], seconds: u64) -> Result<[f64; N]> {
-    let used = || pids.iter().map(|pid| cluster::cpu_time(&[*pid])).collect::<Result<Vec<_>>>();
+    let used = || pids.iter().map(|pid| Ok(cpu_time(&[*pid])?)).collect::<Result<Vec<_>>>();
     let (before, begun) = (used()?, Instant::now());
     sleep(Duration::from_secs(seconds)).await;
     let (after, span) = (used()?, begun.elapsed());

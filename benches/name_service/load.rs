@@ -10,13 +10,13 @@ use futures_util::future::LocalBoxFuture;
 use rand::SeedableRng as _;
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom as _;
+use signpost_local::usage::cpu_time;
 use signpost_testkit::report::{self, Rounds, StolenTime, percentile};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::Result;
-use crate::cluster::cpu_time;
 
 pub(crate) async fn connect(address: SocketAddr) -> io::Result<TcpStream> {
     let stream = TcpStream::connect(address).await?;

@@ -6,12 +6,13 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use signpost_local::usage::cpu_time;
 use signpost_remoting::{Client, RemotingCommand, response};
 use signpost_testkit::report::{self, Rounds};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, interval_at, sleep_until};
 
-use crate::cluster::{self, cpu_time};
+use crate::cluster;
 use crate::support::calls;
 use crate::{Result, fixture, server};
 

@@ -77,25 +77,12 @@ impl LeaseKeeper {
         registration: Registration,
         options: LeaseOptions,
     ) -> Self {
-        Self::start_after(Vec::new(), client, broker, registration, options)
+        Self::start_on(Arc::new(Vec::new()), client, broker, registration, options)
     }
 
-    /// The same for a process on a disk that earlier processes have used. `former` holds their incarnations, the latest one
-    /// last. If this process has another address than a killed one, it replaces that registration at once. It does not
-    /// replace the registration of a process on another disk.
-    #[must_use]
-    pub fn start_after(
-        former: Vec<u64>,
-        client: Client,
-        broker: BrokerIdentity,
-        registration: Registration,
-        options: LeaseOptions,
-    ) -> Self {
-        Self::start_on(Arc::new(former), client, broker, registration, options)
-    }
-
-    /// The same for a process whose disk can store a higher incarnation. The process continues under one if the name service
-    /// knows a higher incarnation than its own and the broker is not registered.
+    /// The same for a process on a disk that earlier processes have used. If this process has another address than a killed
+    /// one, it replaces that registration at once. It does not replace the registration of a process on another disk. It
+    /// continues under a higher incarnation if the name service knows one above its own and the broker is not registered.
     #[must_use]
     pub fn start_on(
         disk: Arc<dyn Incarnations>,

@@ -148,18 +148,9 @@ impl LocalCluster {
     }
 
     /// Starts a broker that serves at `address`, unless its process is there already.
+    /// `launcher` has the words before its command, if any, such as `ip netns exec NAME`. `name` names the process, and
+    /// the broker too unless `more` has the option `name`.
     pub fn start_broker(
-        &self,
-        name: &str,
-        address: SocketAddr,
-        more: CommandOptions,
-    ) -> io::Result<()> {
-        self.start_broker_with_launcher(&[], name, address, more)
-    }
-
-    /// The same, with words before its command, such as `ip netns exec NAME`. `name` names the process, and the broker
-    /// too unless `more` has the option `name`.
-    pub fn start_broker_with_launcher(
         &self,
         launcher: &[String],
         name: &str,

@@ -7,13 +7,17 @@ use std::time::Duration;
 /// The unit of CPU time in `/proc/PID/stat`: `USER_HZ` is 100 on every architecture that we build for.
 const CPU_TICK: Duration = Duration::from_millis(10);
 
-/// The CPU time that a process has used, in user and kernel mode, to within a hundredth of a second.
-pub fn cpu_time(pid: u32) -> io::Result<Duration> {
-    let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;
-    // The name in parentheses may contain anything; utime and stime are fields 14 and 15.
-    let fields = stat.rsplit_once(')').map(|(_, fields)| fields.split_whitespace());
-    let ticks = fields.into_iter().flatten().skip(11).take(2);
-    Ok(CPU_TICK * ticks.filter_map(|ticks| ticks.parse::<u32>().ok()).sum())
+/// The CPU time that these processes have used, in user and kernel mode, to within a hundredth of a second each.
+pub fn cpu_time(pids: &[u32]) -> io::Result<Duration> {
+    let mut ticks = 0;
+    for pid in pids {
+        let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;
+        // The name in parentheses may contain anything; utime and stime are fields 14 and 15.
+        let fields = stat.rsplit_once(')').map(|(_, fields)| fields.split_whitespace());
+        let times = fields.into_iter().flatten().skip(11).take(2);
+        ticks += times.filter_map(|time| time.parse::<u32>().ok()).sum::<u32>();
+    }
+    Ok(CPU_TICK * ticks)
 }
 
 /// The resident memory of a process in bytes: now, and the most so far.

@@ -77,7 +77,7 @@ impl DevCluster {
     pub(crate) async fn start_brokers(&self, brokers: &[BrokerPlan]) -> Result<(), Failure> {
         for broker in brokers {
             let options = self.plan.broker_options(broker);
-            self.local.start_broker(broker.process, self.plan.broker(broker), options)?;
+            self.local.start_broker(&[], broker.process, self.plan.broker(broker), options)?;
         }
         for broker in brokers {
             let deadline = Instant::now() + START_TIMEOUT;

@@ -36,7 +36,7 @@ async fn a_killed_leader_is_replaced_in_time_and_nothing_is_lost() {
         register(&cluster.client(), &before, &["topic"], (1, 1)).await.expect("a write before");
         cluster.converged().await;
         let survivors = followers.map(|id| cluster.http(id));
-        let readers = Load::start(2, move |survivor, _| async move {
+        let readers = Load::with((), 2, move |(), survivor, _| async move {
             let survivor = survivors[survivor as usize];
             let answered = http::get(survivor, "/v1/routes/topic?consistency=local").await;
             answered.unwrap_or_else(|error| panic!("a failed read: {error}")).ok();

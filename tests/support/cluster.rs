@@ -301,7 +301,7 @@ impl Cluster {
     ) -> Process {
         let options = [("segment-size", "8MiB")].iter().chain(more);
         let options = options.map(|&(name, value)| (name.to_owned(), value.to_owned())).collect();
-        self.local.start_broker_with_launcher(launcher, name, at, options).expect("it starts");
+        self.local.start_broker(launcher, name, at, options).expect("it starts");
         Process(self.local.take(name).expect("it was started"))
     }
 

@@ -14,33 +14,26 @@ pub(crate) struct Load<T> {
 }
 
 impl<T: Send + 'static> Load<T> {
-    /// Starts so many tasks. `work` gets the number of its task, and how often that has worked before.
-    pub(crate) fn start<F: Future<Output = T> + Send>(
+    /// Starts so many tasks. `work` gets a clone of `tools`, the number of its task, and how often that has worked before.
+    pub(crate) fn with<C: Clone + Send + 'static, F: Future<Output = T> + Send>(
+        tools: C,
         tasks: u64,
-        work: impl Fn(u64, u64) -> F + Clone + Send + 'static,
+        work: impl Fn(C, u64, u64) -> F + Clone + Send + 'static,
     ) -> Self {
         let mut load = Self { stop: Arc::default(), done: Arc::default(), tasks: JoinSet::new() };
         for task in 0..tasks {
-            let (work, stop, done) = (work.clone(), Arc::clone(&load.stop), Arc::clone(&load.done));
+            let (work, tools) = (work.clone(), tools.clone());
+            let (stop, done) = (Arc::clone(&load.stop), Arc::clone(&load.done));
             load.tasks.spawn(async move {
                 let mut results = Vec::new();
                 while !stop.load(Ordering::Relaxed) {
-                    results.push(work(task, results.len() as u64).await);
+                    results.push(work(tools.clone(), task, results.len() as u64).await);
                     done.fetch_add(1, Ordering::Relaxed);
                 }
                 results
             });
         }
         load
-    }
-
-    /// The same for work that gets a clone of `tools` each time.
-    pub(crate) fn with<C: Clone + Send + 'static, F: Future<Output = T> + Send + 'static>(
-        tools: C,
-        tasks: u64,
-        work: impl Fn(C, u64, u64) -> F + Clone + Send + 'static,
-    ) -> Self {
-        Self::start(tasks, move |task, turn| work(tools.clone(), task, turn))
     }
 
     /// Waits until work was done so many more times.

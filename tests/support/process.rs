@@ -12,7 +12,7 @@ use tokio::time::timeout;
 const SAID_WITHIN: Duration = Duration::from_secs(180);
 
 /// A running process. It is killed when this is dropped.
-#[derive(Debug)]
+#[derive(Debug, derive_more::Deref)]
 pub(crate) struct Process(pub(super) process::Process);
 
 impl Process {
@@ -43,7 +43,7 @@ impl Process {
     /// SIGSTOP; returns when all its threads have stopped.
     pub(crate) async fn pause(&mut self) {
         self.0.pause().expect("our own child");
-        until_true("it stops", || self.0.is_stopped()).await;
+        until_true("it stops", || self.is_stopped()).await;
     }
 
     /// SIGCONT.
@@ -60,7 +60,7 @@ impl Process {
     pub(crate) async fn stop(&mut self) {
         self.terminate();
         let end = self.ended().await;
-        assert!(end.success(), "{}: {end}", self.0.name());
+        assert!(end.success(), "{}: {end}", self.name());
     }
 
     pub(crate) async fn ended(&mut self) -> ExitStatus {
@@ -70,11 +70,6 @@ impl Process {
     /// How it ended, if it has.
     pub(crate) fn end(&mut self) -> Option<ExitStatus> {
         self.0.exit_status()
-    }
-
-    /// Its log, with that of earlier processes that wrote to the same file.
-    pub(crate) fn log(&self) -> String {
-        self.0.log()
     }
 
     /// Waits until its log has these words.
@@ -87,7 +82,7 @@ impl Process {
 impl Drop for Process {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            eprintln!("---- the end of {}'s log\n{}", self.0.name(), self.0.log_tail());
+            eprintln!("---- the end of {}'s log\n{}", self.name(), self.log_tail());
         }
     }
 }

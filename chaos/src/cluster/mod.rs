@@ -302,7 +302,7 @@ impl Cluster {
         if self.enforces_access {
             options.insert("token-file".into(), self.dir.join(TOKEN_FILE).display().to_string());
         }
-        Ok(self.local.start_broker(name, self.brokers[name], options)?)
+        Ok(self.local.start_broker(&[], name, self.brokers[name], options)?)
     }
 
     pub(crate) fn access_operator(&self) -> AccessOperator<impl Fn() -> Vec<Replica>> {

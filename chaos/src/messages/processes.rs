@@ -125,7 +125,7 @@ impl Processes {
                     own.extend(options([("replicate", "sync"), ("slave-lag-max", "2s")]));
                     own.insert("ha-listen".to_owned(), plan.http.to_string());
                 }
-                local.start_broker_with_launcher(&plan.launcher, name, plan.remoting, own)?;
+                local.start_broker(&plan.launcher, name, plan.remoting, own)?;
             }
             Program::Consumer(addresses) => {
                 let handled = self.handled.display().to_string();

@@ -32,7 +32,7 @@ fn keeper_after(
     let registration = Registration { address: address.into(), ..Registration::default() };
     let options = LeaseOptions { incarnation, takeover: false, seed: Some(1) };
     let client = fake.client(Options::default());
-    LeaseKeeper::start_after(former, client, broker(), registration, options)
+    LeaseKeeper::start_on(Arc::new(former), client, broker(), registration, options)
 }
 
 /// A cluster of so many replicas, and a keeper whose registration it has acknowledged.

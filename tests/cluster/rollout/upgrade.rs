@@ -201,7 +201,7 @@ impl Upgrade {
         let registrations = Load::with(client, 1, |client, _, turn| change_topics(client, turn));
         let (replicas, keys) = (cluster.http_servers(), Arc::clone(&written));
         let direct_reads =
-            Load::start(3, move |task, _| read_at(replicas[task as usize], latest(&keys)));
+            Load::with(keys, 3, move |keys, at, _| read_at(replicas[at as usize], latest(&keys)));
         Self { written, writes, reads, registrations, direct_reads, failovers: Vec::new() }
     }
 
