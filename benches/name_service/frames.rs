@@ -5,7 +5,7 @@ use std::io;
 use std::net::SocketAddr;
 
 use bytes::{Buf as _, Bytes, BytesMut};
-use signpost_remoting::{FrameCodec, RemotingCommand, response};
+use signpost_remoting::{FrameCodec, response};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio_util::codec::Decoder as _;
 
@@ -43,12 +43,6 @@ pub(crate) async fn callers<S: AsyncRead + AsyncWrite + Send + Unpin + 'static>(
 /// The bytes of the answer to these bytes of a request, which must be a success.
 pub(crate) async fn answer(address: SocketAddr, request: &[u8]) -> Result<Vec<u8>> {
     FrameConnection::new(connect(address).await?).answer(request).await
-}
-
-pub(crate) fn bytes_of(request: &RemotingCommand) -> Result<Vec<u8>> {
-    let mut bytes = BytesMut::new();
-    FrameCodec::default().encode_into(request, &mut bytes)?;
-    Ok(bytes.to_vec())
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> FrameConnection<S> {

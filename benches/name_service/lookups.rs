@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use clap::Args;
 use signpost_client::types::{AccessRole, NewProof, PutCredential, SigningKey as NewKey};
 use signpost_remoting::{ExtFields, RemotingCommand, SigningKey, request};
-use signpost_testkit::report;
+use signpost_testkit::{report, requests};
 
 use crate::cluster::{self, BesideArgs};
 use crate::etcd::{Etcd, EtcdConnection, message};
@@ -55,7 +55,7 @@ pub(crate) async fn local(options: &LookupsArgs) -> Result<()> {
         brokers.extend(Broker::connect(n, &places, TOPICS).await?);
     }
     all_at_once(&brokers).await?;
-    let request = frames::bytes_of(&lookup())?;
+    let request = requests::frames(&[lookup()]);
     let answer = frames::answer(address, &request).await?;
     let echo = Job::Echo { request_bytes: request.len(), answer: answer.clone() }.start().await?;
     servers.insert(1, ("echo", echo.address, echo.pid));
@@ -100,7 +100,7 @@ pub(crate) async fn linearizable(options: &LookupsArgs) -> Result<()> {
     let (cluster, others) = (cluster::start(&reads).await, options.beside.start(&reads).await);
     let (_, follower) = cluster.fill().await?;
     let Some(etcd) = Etcd::start(&options.etcd).await? else { return Ok(()) };
-    let (address, request) = (cluster.remoting(follower), frames::bytes_of(&lookup())?);
+    let (address, request) = (cluster.remoting(follower), requests::frames(&[lookup()]));
     let ours = frames::callers(|| connect(address), &request, 64, 1).await?;
     let value = "v".repeat(frames::answer(address, &request).await?.len());
     let their_leader = etcd.leader().await?;
@@ -172,10 +172,10 @@ pub(crate) async fn access(
     cluster.admin(leader).add_proof("reader", &NewProof::SigningKey(key)).await?;
 
     let (address, pid) = (cluster.remoting(leader), &[cluster.pid(leader)]);
-    let unsigned = frames::bytes_of(&lookup())?;
+    let unsigned = requests::frames(&[lookup()]);
     let mut signed = lookup();
     SigningKey::new(ACCESS_KEY, SECRET_KEY).sign(&mut signed);
-    let signed = frames::bytes_of(&signed)?;
+    let signed = requests::frames(&[signed]);
     let tls = certificates.anonymous();
     let plain = || connect(address);
     let encrypted = async || tls.connect(connect(address).await?, &address.to_string()).await;

@@ -2,10 +2,12 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use signpost_remoting::pull::{PullHeader, sys_flag};
 use signpost_remoting::send::SendHeader;
-use signpost_remoting::{Connection, RemotingCommand, Reply, ServerLimits, request, serve};
+use signpost_remoting::{
+    Connection, FrameCodec, RemotingCommand, Reply, ServerLimits, request, serve,
+};
 use tokio::net::TcpListener;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -17,6 +19,15 @@ pub async fn answer_with(
     let (address, stop) = (port.local_addr().expect("it is bound"), CancellationToken::new());
     tokio::spawn(serve(port, Arc::new(answer), ServerLimits::default(), stop.clone()));
     (address.to_string(), stop.drop_guard())
+}
+
+/// The frames of these commands.
+pub fn frames<'a>(commands: impl IntoIterator<Item = &'a RemotingCommand>) -> BytesMut {
+    let mut bytes = BytesMut::new();
+    for command in commands {
+        FrameCodec::default().encode_into(command, &mut bytes).expect("it fits into a frame");
+    }
+    bytes
 }
 
 /// A request with these fields.

@@ -6,7 +6,7 @@ use signpost_broker::Broker;
 use signpost_remoting::message::properties;
 use signpost_remoting::send::{SendHeader, SendResponse};
 use signpost_remoting::{HeaderKind, RemotingCommand, response};
-use signpost_testkit::requests::send;
+use signpost_testkit::requests::{frames, send};
 
 use crate::support::{Stage, batch_of, command, header, header_with};
 
@@ -65,10 +65,8 @@ async fn a_one_way_send_is_stored_though_its_sender_hangs_up_at_once() {
     let stage = Stage::start(&[]).await;
     let mut oneway = command(10, &header("New", 0), "first");
     oneway.mark_oneway();
-    let mut bytes = bytes::BytesMut::new();
-    signpost_remoting::FrameCodec::default().encode_into(&oneway, &mut bytes).unwrap();
     let mut stream = tokio::net::TcpStream::connect(stage.broker.addr()).await.unwrap();
-    stream.write_all(&bytes).await.unwrap();
+    stream.write_all(&frames(&[oneway])).await.unwrap();
     drop(stream);
     // Its topic is created first, and the name cluster is told; by then the request has been read.
     stage.names.until("topic created", |asked| !asked.patches.is_empty()).await;

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 
 use futures_util::future::join_all;
 use signpost_remoting::send::SendHeader;
-use signpost_remoting::{FrameCodec, RemotingCommand, response};
-use signpost_testkit::requests::{command, send};
+use signpost_remoting::{RemotingCommand, response};
+use signpost_testkit::requests::{command, frames, send};
 use signpost_testkit::wait::until_seen;
 
 use crate::support::{Asked, Names, Stage, header, soon, topic_fields};
@@ -56,8 +56,7 @@ async fn changes_are_finished_though_their_caller_leaves_and_the_broker_stops() 
         (command(207, &[("groupName", "g")]), group("g"), false),
         (command(215, &[("topic", "T")]), topic("T"), false),
     ] {
-        let (tool, mut frames) = (stage.client("c"), bytes::BytesMut::new());
-        FrameCodec::default().encode_into(&change, &mut frames).unwrap();
+        let (tool, mut frames) = (stage.client("c"), frames(&[change]));
         // An empty frame ends the connection before the first step of the change.
         frames.extend([0; 4]);
         std::net::TcpStream::connect(stage.broker.addr()).unwrap().write_all(&frames).unwrap();

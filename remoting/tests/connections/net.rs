@@ -6,7 +6,6 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use bytes::BytesMut;
 use futures_util::StreamExt as _;
 use signpost_remoting::connection::{CloseReason, Ended};
 use signpost_remoting::server::{Listener, SecuredListener};
@@ -14,6 +13,7 @@ use signpost_remoting::{
     Client, ClientOptions, Connection, FrameCodec, Handler, RemotingCommand, Reply, ServerLimits,
     serve,
 };
+use signpost_testkit::requests::frames;
 use signpost_testkit::wait::until_within;
 use signpost_tls::PortSecurity;
 use tokio::io::{AsyncWriteExt, DuplexStream, duplex};
@@ -180,15 +180,6 @@ impl Running<Net> {
     }
 }
 
-/// The frames of these commands.
-pub(crate) fn frames(commands: &[RemotingCommand]) -> BytesMut {
-    let mut bytes = BytesMut::new();
-    for command in commands {
-        FrameCodec::default().encode_into(command, &mut bytes).unwrap();
-    }
-    bytes
-}
-
 /// A peer that reads and writes frames itself.
 pub(crate) struct Raw(FramedRead<DuplexStream, FrameCodec>);
 
@@ -202,7 +193,7 @@ impl Raw {
     }
 
     pub(crate) async fn send(&mut self, command: &RemotingCommand) {
-        self.stream().write_all(&frames(std::slice::from_ref(command))).await.unwrap();
+        self.stream().write_all(&frames([command])).await.unwrap();
     }
 
     /// Sends a request, and returns the next command.

@@ -2,11 +2,12 @@
 
 use signpost_remoting::connection::CloseReason;
 use signpost_remoting::{Connection, RemotingCommand, Reply};
+use signpost_testkit::requests::frames;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::{Instant, sleep};
 
 use crate::SECOND;
-use crate::net::{answering, frames, peer, request};
+use crate::net::{answering, peer, request};
 
 const V2_START: &[u8] = b"\r\n\r\n\0\r\nQUIT\n";
 

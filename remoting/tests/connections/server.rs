@@ -7,13 +7,14 @@ use signpost_remoting::connection::{CloseReason, Ended};
 use signpost_remoting::{
     Connection, FrameCodec, HeaderKind, OtherProtocol, RemotingCommand, Reply, response,
 };
+use signpost_testkit::requests::frames;
 use signpost_tls::PortSecurity;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::codec::FramedRead;
 
 use crate::SECOND;
-use crate::net::{Raw, after_code_ms, answering, echo, frames, oneway, request};
+use crate::net::{Raw, after_code_ms, answering, echo, oneway, request};
 
 /// Answers code 0 at once, 1 with an error, 2 never, 3 by closing the connection.
 fn by_code(connection: &Connection, request: RemotingCommand) -> Reply {

@@ -8,13 +8,14 @@ use signpost_remoting::{
     Client, ClientOptions, Connection, DialTls, RemotingCommand, Reply, SigningKey, response,
 };
 use signpost_testkit::certificates::TestAuthority;
+use signpost_testkit::requests::frames;
 use signpost_tls::{PortSecurity, ServerCheck, TlsClient, TlsKeys, TlsStream};
 use socket2::SockRef;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 
 use crate::SECOND;
-use crate::net::{Running, answering, frames, request};
+use crate::net::{Running, answering, request};
 
 #[tokio::test]
 async fn accepted_connections_have_keepalive() {

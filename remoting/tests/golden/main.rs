@@ -13,6 +13,7 @@ use std::fs;
 use bytes::BytesMut;
 use signpost_remoting::{FrameCodec, HeaderKind, RemotingCommand};
 use signpost_testkit::hex;
+use signpost_testkit::requests::frames;
 use tokio_util::codec::Decoder as _;
 
 /// Every code that a name server serves, the one that it sends (905), and one that is nobody's.
@@ -73,12 +74,6 @@ fn command(name: &str, bytes: &[u8]) -> RemotingCommand {
     command.unwrap_or_else(|| panic!("{name}: not a whole frame"))
 }
 
-fn encode(command: &RemotingCommand) -> BytesMut {
-    let mut bytes = BytesMut::new();
-    FrameCodec::default().encode_into(command, &mut bytes).expect("it came from a frame");
-    bytes
-}
-
 #[test]
 fn there_is_a_frame_for_every_code() {
     let codes: BTreeSet<i32> = Capture::all().iter().map(|all| all.request.code).collect();
@@ -93,16 +88,16 @@ fn frames_are_written_as_they_were_read_and_answers_belong_to_their_requests() {
     for Capture { name, request_bytes, request, answer } in Capture::all() {
         assert!(!request.is_response(), "{name}");
         assert!(request.is_oneway() || ![904, 905].contains(&request.code), "{name}");
-        assert_eq!(command(&name, &encode(&request)), request);
+        assert_eq!(command(&name, &frames([&request])), request);
         // Stock programs write the fields in the order of a hash table, which means nothing. The derived frames have them
         // sorted, as ours are.
         if !name.contains("broker") && name != "905-least-id" {
-            assert_eq!(encode(&request), request_bytes, "{name}");
+            assert_eq!(frames([&request]), request_bytes, "{name}");
             compared += 1;
         }
         if let Some(answer) = answer {
             assert!(answer.is_response() && answer.opaque == request.opaque, "{name}");
-            assert_eq!(command(&name, &encode(&answer)), answer);
+            assert_eq!(command(&name, &frames([&answer])), answer);
         }
     }
     assert!(compared > 30, "{compared} files");

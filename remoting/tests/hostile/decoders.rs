@@ -13,6 +13,7 @@ use signpost_remoting::send::{SendHeader, SendResponse};
 use signpost_remoting::{
     ExtFields, FrameCodec, HeaderKind, RemotingCommand, broker, namesrv, proxy, pull,
 };
+use signpost_testkit::requests;
 use tokio_util::codec::Decoder as _;
 
 /// What a compressed registration may inflate to here.
@@ -64,9 +65,7 @@ fn frames() -> Vec<Decoder> {
         let fields = [("topic", "T"), ("queueId", "3"), ("a", "\u{e9}\"\\")].into_iter().collect();
         let command = RemotingCommand::request(11).with_ext(fields).with_body("body");
         let command = RemotingCommand { header, remark: Some("remark".into()), ..command };
-        let mut frame = BytesMut::new();
-        FrameCodec::default().encode_into(&command, &mut frame).unwrap();
-        frame
+        requests::frames(&[command])
     };
     let header = |kind| {
         let frame = whole(kind);
