@@ -10,6 +10,7 @@ mod support;
 use signpost_broker::BrokerConfig;
 use signpost_testkit::memory::PeakAlloc;
 use signpost_testkit::needs::{Need, skipped};
+use signpost_testkit::nonsense::{with_bytes_changed, with_piece_repeated};
 use signpost_testkit::random::Random;
 use support::{Stage, try_start};
 use tokio::net::TcpListener;
@@ -34,19 +35,9 @@ const BESIDES_BYTES: usize = 256 * 1024;
 /// A file cut, with bytes changed, with a piece repeated, or with other things in it.
 fn damaged(good: &[u8], random: &mut Random) -> Vec<Vec<u8>> {
     let mut all: Vec<Vec<u8>> = (0..100).map(|n| good[..n * good.len() / 100].to_vec()).collect();
-    for _ in 0..400 {
-        let mut one = good.to_vec();
-        for _ in 0..=random.below(6) {
-            let at = random.below(one.len());
-            one[at] = [0, 0xFF, b'[', b'{', b'"', b'}', b',', b'-'][random.below(8)];
-        }
-        all.push(one);
-    }
-    for _ in 0..20 {
-        let (at, to) = (random.below(good.len()), random.below(good.len()));
-        let piece = &good[at.min(to)..at.max(to)];
-        all.push([&good[..at], &piece.repeat(200), &good[at..]].concat());
-    }
+    let byte = |random: &mut Random| [0, 0xFF, b'[', b'{', b'"', b'}', b',', b'-'][random.below(8)];
+    all.extend((0..400).map(|_| with_bytes_changed(random, good, 6, byte)));
+    all.extend((0..20).map(|_| with_piece_repeated(random, good)));
     for other in ["", "null", "[]", "7", "\"x\"", "{\"a\":", "[[["] {
         all.push(other.repeat(20_000).into_bytes());
         all.push(other.into());

@@ -11,6 +11,7 @@ use std::io::Write as _;
 use bytes::Bytes;
 use signpost_producer::{DecompressError, decompress};
 use signpost_testkit::memory::{PeakAlloc, measured};
+use signpost_testkit::nonsense::with_bytes_changed;
 use signpost_testkit::random::Random;
 
 #[global_allocator]
@@ -37,19 +38,13 @@ fn lz4(plain: &[u8]) -> Vec<u8> {
 /// Cut, with bytes changed, with a piece repeated, with its beginning alone.
 fn malformed(good: &[u8], random: &mut Random) -> Vec<Vec<u8>> {
     let mut all: Vec<Vec<u8>> = (0..good.len()).map(|end| good[..end].to_vec()).collect();
-    for _ in 0..1500 {
-        let mut one = good.to_vec();
-        for _ in 0..=random.below(4) {
-            let at = random.below(one.len());
-            one[at] = random.below(256) as u8;
-        }
-        all.push(one);
-    }
+    let any_byte = |random: &mut Random| random.below(256) as u8;
+    all.extend((0..1500).map(|_| with_bytes_changed(random, good, 4, any_byte)));
     for _ in 0..200 {
         let at = random.below(good.len());
         let piece = &good[at..];
         all.push([&good[..at], &piece.repeat(20)].concat());
-        let noise: Vec<u8> = (0..random.below(400)).map(|_| random.below(256) as u8).collect();
+        let noise: Vec<u8> = (0..random.below(400)).map(|_| any_byte(random)).collect();
         all.push([&good[..good.len().min(8)], &noise].concat());
     }
     all

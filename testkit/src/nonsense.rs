@@ -1,4 +1,4 @@
-//! Requests that make no sense, under any code.
+//! Requests that make no sense, under any code, and damaged bytes.
 
 use signpost_remoting::{HeaderKind, RemotingCommand};
 
@@ -36,4 +36,26 @@ pub fn request(
         given => bodies[given - 6].into(),
     };
     request.with_body(body)
+}
+
+/// A copy of `good` in which one to `most` bytes are replaced by what `byte` returns.
+pub fn with_bytes_changed(
+    random: &mut Random,
+    good: &[u8],
+    most: usize,
+    byte: fn(&mut Random) -> u8,
+) -> Vec<u8> {
+    let mut changed = good.to_vec();
+    for _ in 0..=random.below(most) {
+        let at = random.below(changed.len());
+        changed[at] = byte(random);
+    }
+    changed
+}
+
+/// A copy of `good` in which a piece is repeated many times.
+pub fn with_piece_repeated(random: &mut Random, good: &[u8]) -> Vec<u8> {
+    let (at, to) = (random.below(good.len()), random.below(good.len()));
+    let piece = &good[at.min(to)..at.max(to)];
+    [&good[..at], &piece.repeat(200), &good[at..]].concat()
 }

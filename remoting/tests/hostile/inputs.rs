@@ -3,6 +3,7 @@
 use proptest::prelude::*;
 use proptest::strategy::ValueTree as _;
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
+use signpost_testkit::nonsense::{with_bytes_changed, with_piece_repeated};
 use signpost_testkit::random::Random;
 
 use crate::decoders::{Decoder, Form};
@@ -46,20 +47,12 @@ pub(crate) fn of(decoder: &Decoder, seed: u64) -> Vec<Vec<u8>> {
 /// A good input that is cut, has bytes changed or a piece repeated, or follows a wrong length.
 fn damaged(good: &[u8], mut random: Random) -> Vec<Vec<u8>> {
     let mut all: Vec<Vec<u8>> = (0..good.len().min(120)).map(|end| good[..end].to_vec()).collect();
-    for _ in 0..CHANGED {
-        let mut one = good.to_vec();
-        for _ in 0..=random.below(4) {
-            let at = random.below(one.len());
-            let any = random.below(256) as u8;
-            one[at] = [0, 0xFF, b'[', b'{', b'"', b'9', b',', any][random.below(8)];
-        }
-        all.push(one);
-    }
-    for _ in 0..20 {
-        let (at, to) = (random.below(good.len()), random.below(good.len()));
-        let piece = &good[at.min(to)..at.max(to)];
-        all.push([&good[..at], &piece.repeat(200), &good[at..]].concat());
-    }
+    let byte = |random: &mut Random| {
+        let any = random.below(256) as u8;
+        [0, 0xFF, b'[', b'{', b'"', b'9', b',', any][random.below(8)]
+    };
+    all.extend((0..CHANGED).map(|_| with_bytes_changed(&mut random, good, 4, byte)));
+    all.extend((0..20).map(|_| with_piece_repeated(&mut random, good)));
     all.push([&[0x7F, 0xFF, 0xFF, 0xFF], good].concat());
     all.push([&[0xFF; 4], good].concat());
     all
