@@ -51,11 +51,15 @@ pub async fn until_seen<T: Debug, E: Debug, F: Future<Output = Result<T, E>>>(
     look: impl Fn() -> F,
     is_wanted: impl Fn(&T) -> bool,
 ) -> T {
-    let wanted = async || match look().await {
+    until(what, async || wanted(look().await, &is_wanted)).await
+}
+
+/// Turns an answer that is not wanted into an error, which shows what was seen.
+pub fn wanted<T, E>(seen: Result<T, E>, is_wanted: impl Fn(&T) -> bool) -> Result<T, Result<T, E>> {
+    match seen {
         Ok(seen) if is_wanted(&seen) => Ok(seen),
         other => Err(other),
-    };
-    until(what, wanted).await
+    }
 }
 
 /// Looks again and again for as long as `span`: for what must not happen. Answers how often.

@@ -3,7 +3,7 @@
 use std::fmt::Debug;
 use std::time::Duration;
 
-use signpost_testkit::wait::until_within;
+use signpost_testkit::wait::{until_within, wanted};
 
 /// Stock brokers pause for 5 s at several steps of a change of roles.
 pub(crate) const STEP_WITHIN: Duration = Duration::from_secs(120);
@@ -22,9 +22,5 @@ pub(crate) async fn until_seen<T: Debug, E: Debug, F: Future<Output = Result<T, 
     look: impl Fn() -> F,
     is_wanted: impl Fn(&T) -> bool,
 ) -> T {
-    let wanted = async || match look().await {
-        Ok(seen) if is_wanted(&seen) => Ok(seen),
-        other => Err(other),
-    };
-    until(what, wanted).await
+    until(what, async || wanted(look().await, &is_wanted)).await
 }
