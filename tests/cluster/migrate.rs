@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use serde_json::{Value, json};
 use signpost_client::{Client, Options, ReadMode};
 use signpost_remoting::{RemotingCommand, Reply, request, response};
+use signpost_testkit::group_broker::GroupBroker;
 use signpost_testkit::requests::answer_with;
 use signpost_testkit::wait::{PATIENCE, until};
 
@@ -75,6 +76,19 @@ fn differences(report: &Value) -> Vec<String> {
         words.join(" ").trim().to_owned()
     };
     report["differences"].as_array().unwrap().iter().map(line).collect()
+}
+
+#[tokio::test]
+async fn the_way_back_warns_of_groups_that_would_lose_their_controller() {
+    let mut cluster = Cluster::upgraded(settings().allow("broker group")).await;
+    let old = Old::start(&mut cluster, "one", "").await;
+    let check = format!("check --to {}", old.address);
+    let warning = "Signpost is the controller of broker groups";
+    cluster.signpost("groups").await.exits(0, &["no groups"]);
+    assert!(!run(&cluster, &check).await.stdout.contains(warning));
+
+    GroupBroker::new("a", 1, &cluster.name_servers()).await.join(PATIENCE).await;
+    run(&cluster, &check).await.says(&[warning]);
 }
 
 #[tokio::test]
