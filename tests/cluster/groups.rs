@@ -232,8 +232,8 @@ async fn a_slave_that_is_not_in_sync_is_elected_only_by_force() {
 async fn a_master_that_has_restarted_never_goes_on_in_its_old_epoch() {
     let (cluster, [first, second]) = pair().await;
     let restart = async |broker: &GroupBroker| {
-        let answer = broker.call(request::CONTROLLER_REGISTER_BROKER).await;
-        let master = MasterHeader::from_ext(&answer.ext).expect("a header");
+        broker.call(request::CONTROLLER_REGISTER_BROKER).await;
+        let (master, _) = broker.group().await;
         (master.id, master.master_epoch)
     };
     assert_eq!(restart(&first).await, (Some(2), Some(2)), "the slave may have more by now");
@@ -244,6 +244,23 @@ async fn a_master_that_has_restarted_never_goes_on_in_its_old_epoch() {
         let refused = stranger.call(request::CONTROLLER_REGISTER_BROKER).await;
         assert!(refused.remark.is_some_and(|why| why.contains(reason)), "{reason}");
     }
+}
+
+#[tokio::test]
+async fn a_master_that_returns_without_its_log_gets_its_role_only_by_force() {
+    let cluster = upgraded().await;
+    let servers = cluster.name_servers();
+    drop([started(1, &servers).await, started(2, &servers).await]);
+    group(&cluster, "the master is dead", |group| group.problem.is_some()).await;
+    let mut empty = GroupBroker::new(NAME, 1, &servers).await;
+    let answer = empty.call(request::CONTROLLER_REGISTER_BROKER).await;
+    assert_eq!((answer.code, MasterHeader::from_ext(&answer.ext).unwrap().id), (0, None));
+    empty.beat(0, LONG);
+    cluster.signpost("groups elect broker-a --member 1").await.exits(1, &["force the election"]);
+    assert_eq!(empty.call(request::CONTROLLER_ELECT_MASTER).await.code, code::ELECT_MASTER_FAILED);
+    assert_eq!(empty.last_told(), None);
+    cluster.signpost("groups elect broker-a --member 1 --force").await.ok();
+    assert_eq!(empty.told_of(1).await, 3);
 }
 
 #[tokio::test]

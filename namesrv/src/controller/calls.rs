@@ -230,10 +230,7 @@ impl LockedGroup<'_> {
             }
             former_epoch = (group.master() == Some(id)).then_some(group.master_epoch);
         }
-        let is_known = self.group().is_ok_and(|(group, _)| {
-            group.members.get(&id).is_some_and(|member| member.address == address)
-        });
-        if !is_known {
+        if !self.group().is_ok_and(|(group, _)| group.is_at(id, &address)) {
             self.write(GroupChange::Join { id, address }).await?;
         }
         let mut state = self.look().await?;
@@ -241,7 +238,11 @@ impl LockedGroup<'_> {
             state.evidence.master_end = Some((epoch, ElectionCause::Restarted));
         }
         self.service.reconcile_group(&mut state, None, self.deadline).await?;
-        Ok(state)
+        // A master that was not elected again must not continue in its old epoch.
+        match state.why_no_master().filter(|_| former_epoch == Some(state.group.master_epoch)) {
+            Some(why) => Err(refused(self.name, GroupRefusal::NoCandidate(why))),
+            None => Ok(state),
+        }
     }
 
     async fn ask_for_master(&self, id: u64) -> Result<GroupState, ServiceError> {
@@ -267,8 +268,12 @@ impl LockedGroup<'_> {
         if !evidence.is_alive(group, id) {
             return Err(refused(self.name, GroupRefusal::NotAlive(id)));
         }
-        if group.master() != Some(id) {
-            let is_forced = force && !group.may_elect(id);
+        let has_lost = evidence.has_lost_messages(group, id);
+        if has_lost && !force {
+            return Err(refused(self.name, GroupRefusal::NotInSync(id)));
+        }
+        if has_lost || group.master() != Some(id) {
+            let is_forced = has_lost || (force && !group.may_elect(id));
             let cause = if is_forced { ElectionCause::Forced } else { ElectionCause::Operator };
             let former_epoch = group.master_epoch;
             self.change(&mut state, GroupChange::Elect { id, former_epoch, cause }).await?;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::heartbeats::{Beat, Heard};
+use super::heartbeats::{Beat, Heard, length};
 use crate::liveness::evidence::Dialled;
 use crate::routes::group::{ElectionCause, Group};
 
@@ -38,6 +38,23 @@ impl GroupEvidence {
 
     pub(crate) fn is_alive(&self, group: &Group, id: u64) -> bool {
         self.of(group, id).is_some_and(Heard::is_alive)
+    }
+
+    /// Whether this member has started with less of its log than it had, and another member has more. As the master it
+    /// would make that one cut its log. A stock broker that starts is suspect until its first heartbeat.
+    pub(super) fn has_lost_messages(&self, group: &Group, id: u64) -> bool {
+        let Some(Heard { beat, before_start: Some(before), .. }) = self.of(group, id) else {
+            return false;
+        };
+        let is_accepted = group.elections.last().is_some_and(|last| {
+            (last.master, last.cause) == (id, ElectionCause::Forced)
+                && before.epoch < last.master_epoch
+        });
+        let others = group.members.keys().filter(|other| **other != id);
+        let logs = others.filter_map(|other| self.of(group, *other));
+        let longest = logs.filter_map(|of| length(of.beat.progress.or(of.before_start))).max();
+        let needed = longest.min(Some(before.max_offset));
+        !is_accepted && beat.progress < Some(*before) && length(beat.progress) < needed
     }
 
     /// Why the present master of this group counts as dead.
@@ -103,6 +120,7 @@ fn best_of(all: &[Heard]) -> Option<Heard> {
     let is_open =
         |heard: &&Heard| heard.open_for.is_some() && heard.age < latest.age + heard.beat.timeout;
     let open = || all.iter().filter(is_open);
+    let up_to_date = all.iter().filter(|heard| heard.beat.progress == latest.beat.progress);
     Some(Heard {
         beat: Beat {
             is_callable: all.iter().any(|heard| heard.beat.is_callable),
@@ -111,5 +129,6 @@ fn best_of(all: &[Heard]) -> Option<Heard> {
         age: latest.age,
         open_for: open().filter_map(|heard| heard.open_for).max(),
         is_stopping: latest.is_stopping || open().any(|heard| heard.is_stopping),
+        before_start: up_to_date.filter_map(|heard| heard.before_start).max(),
     })
 }

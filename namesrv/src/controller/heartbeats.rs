@@ -15,7 +15,7 @@ const BROKERS_MAX: usize = 50_000;
 const OF_NAME_MAX: usize = 128;
 /// For so long a broker counts as stopping after it has unregistered. A stock broker sends heartbeats for 5 s more.
 const STOPPING_FOR: Duration = Duration::from_secs(30);
-/// A broker is forgotten when it has been silent for so long. No time-out is longer.
+/// A broker that is not a member is forgotten when it has been silent for so long. No time-out is longer.
 const KEPT_FOR: Duration = Duration::from_secs(600);
 /// For so long the finding that an address may be dialled holds for later heartbeats.
 const CHECK_HOLDS_FOR: Duration = Duration::from_secs(30);
@@ -65,6 +65,11 @@ pub(crate) struct Progress {
     pub(crate) max_offset: i64,
 }
 
+/// The length of a log, if it is known.
+pub(super) fn length(log: Option<Progress>) -> Option<i64> {
+    Some(log?.max_offset)
+}
+
 impl Beat {
     /// RocketMQ's default.
     pub(crate) const TIMEOUT: Duration = Duration::from_secs(10);
@@ -85,6 +90,8 @@ pub(crate) struct Heard {
     pub(crate) open_for: Option<Duration>,
     /// It has unregistered.
     pub(crate) is_stopping: bool,
+    /// Where the member's log ended before this process started. It is forgotten when the length of the log changes.
+    pub(crate) before_start: Option<Progress>,
 }
 
 impl Heard {
@@ -114,9 +121,21 @@ struct Entry {
     unregistered_at: Option<Duration>,
     /// The index of the tables by which that connection may speak for this broker.
     allowed_at: Option<Index>,
+    before_start: Option<Progress>,
 }
 
 impl Entry {
+    /// [`Heard::before_start`] for this member's next heartbeat. A slave that cuts its log keeps its connection, and a
+    /// new process does not.
+    fn next_before_start(&self, connection: u64, log: Option<Progress>) -> Option<Progress> {
+        let last = self.beat.progress;
+        let is_new = log.is_none() || self.connection.is_none_or(|(id, _)| id != connection);
+        if is_new && log < last {
+            return self.before_start.max(last);
+        }
+        self.before_start.filter(|_| last.is_none() || length(last) == length(log))
+    }
+
     fn is_stopping(&self, now: Duration) -> bool {
         self.unregistered_at.is_some_and(|at| now < at + STOPPING_FOR)
     }
@@ -153,11 +172,17 @@ impl Heartbeats {
 
     pub(super) fn hear(&mut self, connection: u64, name: &str, beat: Beat, now: Duration) {
         let broker = self.fingerprint(name, &beat.cluster, beat.id, &beat.address);
+        // A member may return at another address.
+        let is_same =
+            |entry: &&Entry| entry.beat.id == beat.id && entry.beat.cluster == beat.cluster;
+        let last = self.named(name).filter(is_same).max_by_key(|entry| entry.at);
+        let before_start = last.and_then(|last| last.next_before_start(connection, beat.progress));
         let is_full = self.entries.len() >= BROKERS_MAX;
         match self.entries.get_mut(&broker) {
             Some(entry) if entry.connection.is_some_and(|(id, _)| id == connection) => {
                 self.revision += u64::from(!entry.expects(beat.timeout, beat.progress, now));
                 (entry.beat, entry.at, entry.checked_at) = (beat, now, now);
+                entry.before_start = before_start;
                 return;
             }
             Some(_) => {}
@@ -180,6 +205,7 @@ impl Heartbeats {
             connection,
             unregistered_at: None,
             allowed_at: None,
+            before_start,
         };
         self.entries.insert(broker, entry);
     }
@@ -207,6 +233,7 @@ impl Heartbeats {
             Permission::AsBefore(_) => return false,
         }
         self.revision += u64::from(!entry.expects(again.timeout, Some(again.progress), now));
+        entry.before_start = entry.next_before_start(connection, Some(again.progress));
         (entry.beat.timeout, entry.beat.progress, entry.beat.priority) =
             (again.timeout, Some(again.progress), again.priority);
         entry.at = now;
@@ -245,27 +272,33 @@ impl Heartbeats {
         is_known
     }
 
+    fn named(&self, name: &str) -> impl Iterator<Item = &Entry> {
+        self.by_name.get(name).into_iter().flatten().filter_map(|broker| self.entries.get(broker))
+    }
+
     /// The brokers of this name.
     pub(super) fn of(&self, name: &str, now: Duration) -> impl Iterator<Item = Heard> {
-        let brokers = self.by_name.get(name).into_iter().flatten();
-        brokers.filter_map(|broker| self.entries.get(broker)).map(move |entry| Heard {
+        self.named(name).map(move |entry| Heard {
             beat: entry.beat.clone(),
             age: now.saturating_sub(entry.at),
             open_for: entry.connection.map(|(_, since)| now.saturating_sub(since)),
             is_stopping: entry.is_stopping(now),
+            before_start: entry.before_start,
         })
     }
 
-    /// Forgets the brokers that have long been silent.
-    pub(super) fn sweep(&mut self, now: Duration) {
-        self.entries.retain(|_, entry| now <= entry.at + KEPT_FOR);
-        let is_kept = |broker: &Fingerprint| self.entries.contains_key(broker);
-        self.by_name.retain(|_, brokers| {
-            brokers.retain(is_kept);
+    /// Forgets the brokers that have long been silent. Members stay, so that their logs can be compared when they return.
+    pub(super) fn sweep(&mut self, now: Duration, is_member: impl Fn(&str, &Beat) -> bool) {
+        self.by_name.retain(|name, brokers| {
+            let is_old = |entry: &Entry| now > entry.at + KEPT_FOR && !is_member(name, &entry.beat);
+            let old = brokers.extract_if(.., |broker| self.entries.get(broker).is_some_and(is_old));
+            for broker in old.collect::<Vec<_>>() {
+                self.entries.remove(&broker);
+            }
             !brokers.is_empty()
         });
         for brokers in self.by_connection.values_mut() {
-            brokers.retain(is_kept);
+            brokers.retain(|broker| self.entries.contains_key(broker));
         }
     }
 }

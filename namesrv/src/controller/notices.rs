@@ -70,7 +70,8 @@ impl Notices {
 
     pub(super) fn send_due(&mut self, service: &Arc<NameService>, state: &GroupState) {
         let GroupState { name, group, evidence, .. } = state;
-        if !self.is_due(name, group) {
+        let is_suspect = |master| evidence.has_lost_messages(group, master);
+        if !self.is_due(name, group) || group.master().is_some_and(is_suspect) {
             return;
         }
         let master_epoch = group.master_epoch;

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use super::evidence::GroupEvidence;
-use super::heartbeats::Heard;
+use super::heartbeats::{Heard, length};
 use crate::routes::group::{ADOPTED_EPOCH_MAX, ElectionCause, Group, GroupChange, Mastership};
 
 /// A preferred member takes over when it has been connected for so long, so that one that keeps crashing does not.
@@ -48,7 +48,7 @@ pub(super) fn may_join(group: &Group, evidence: &GroupEvidence, id: u64) -> bool
 /// Whether this broker at the awaited address may lack the master's store, as when a volume is not mounted. It has brought
 /// no id along, and its log is unknown, shorter than another one, or empty although the group has had a controller.
 fn may_lack_store(group: &Group, evidence: &GroupEvidence, id: u64) -> bool {
-    let bytes = |of: &Heard| Some(of.beat.progress?.max_offset);
+    let bytes = |of: &Heard| length(of.beat.progress);
     let least =
         evidence.heard.iter().filter_map(bytes).fold((group.master_epoch > 0).into(), i64::max);
     matches!(group.mastership, Mastership::Awaited(_))
@@ -79,7 +79,12 @@ fn next_master(
     match (evidence.master_end(group), successor(group, evidence)) {
         (Some(cause), Some(successor)) => Some((successor, cause)),
         // Under its old epoch it would note another beginning of that epoch, and slaves could not follow it.
-        (Some(cause @ ElectionCause::Restarted), None) => Some((master, cause)),
+        (Some(cause @ ElectionCause::Restarted), None) => {
+            // A stock broker reports its log only later. It is elected now, and told when its log has been checked.
+            let is_reported =
+                evidence.of(group, master).is_some_and(|of| of.beat.progress.is_some());
+            (!is_reported || !evidence.has_lost_messages(group, master)).then_some((master, cause))
+        }
         (Some(_), None) => None,
         (None, _) => {
             let (id, heard) =
@@ -106,6 +111,7 @@ fn candidates<'e>(
     let ids = group.members.keys().copied();
     let ids = ids.filter(|id| group.master() != Some(*id) && group.may_elect(*id));
     let ids = ids.filter(|id| !may_lack_store(group, evidence, *id));
+    let ids = ids.filter(|id| !evidence.has_lost_messages(group, *id));
     ids.filter_map(|id| Some((id, evidence.of(group, id).filter(|heard| heard.is_recent())?)))
 }
 
@@ -114,6 +120,14 @@ pub(super) fn why_no_master(group: &Group, evidence: &GroupEvidence) -> Option<S
     const FORCE: &str = "`signpost groups elect NAME --member ID --force`";
     Some(match &group.mastership {
         Mastership::Held(master) => {
+            let is_needed = |id: &&u64| *id == master || evidence.master_end(group).is_some();
+            let mut needed = group.in_sync.iter().filter(is_needed);
+            if let Some(id) = needed.find(|id| evidence.has_lost_messages(group, **id)) {
+                return Some(format!(
+                    "member {id} has restarted and has not reported all of its former log, of which another member has \
+                     more. Start it with its former store, or start all members and choose the latest log with {FORCE}"
+                ));
+            }
             let cause = evidence.master_end(group)?.name();
             let in_sync: Vec<String> = group.in_sync.iter().map(u64::to_string).collect();
             format!(

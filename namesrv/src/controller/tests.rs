@@ -28,7 +28,13 @@ fn beat(id: u64) -> Beat {
 /// On a connection that has been open for a minute.
 fn heard(id: u64, seconds_ago: u32) -> Heard {
     let age = seconds_ago * SECOND;
-    Heard { beat: beat(id), age, open_for: Some(60 * SECOND), is_stopping: false }
+    Heard {
+        beat: beat(id),
+        age,
+        open_for: Some(60 * SECOND),
+        is_stopping: false,
+        before_start: None,
+    }
 }
 
 fn closed(id: u64, seconds_ago: u32) -> Heard {
@@ -180,6 +186,30 @@ fn a_broker_at_the_awaited_address_is_not_elected_without_the_messages() {
 }
 
 #[test]
+fn a_slave_that_returns_with_less_of_its_log_is_not_elected() {
+    // It had 100 bytes on connection 0, perhaps at another address. A report is a connection and a length.
+    for (was_at, reports, of_master, is_elected, why) in [
+        ("a:2", &[(1, None)][..], 100, false, "its log is not known yet"),
+        ("a:2", &[(1, None), (1, Some(100))], 120, true, "it was behind, and has lost nothing"),
+        ("a:2", &[(1, Some(0)), (2, None), (2, Some(0))], 100, false, "a restart does not help"),
+        ("b:2", &[(1, Some(50))], 100, false, "an old copy at another address"),
+        ("a:2", &[(1, Some(50))], 50, true, "nobody has more"),
+        ("a:2", &[(1, Some(50)), (1, Some(60))], 100, true, "it has followed a master since"),
+        ("a:2", &[(0, Some(50))], 100, true, "it has cut its log as a slave"),
+    ] {
+        let log = |max_offset| Progress { epoch: 1, max_offset };
+        let mut all = Heartbeats::default();
+        all.hear(9, "a", Beat { progress: Some(log(of_master)), ..beat(1) }, SECOND);
+        all.hear(0, "a", Beat { address: was_at.into(), ..beat(2) }, SECOND);
+        for (connection, length) in reports {
+            all.hear(*connection, "a", Beat { progress: length.map(log), ..beat(2) }, 60 * SECOND);
+        }
+        let elected = election(&group(), all.of("a", 60 * SECOND).collect());
+        assert_eq!(elected.is_some(), is_elected, "{why}");
+    }
+}
+
+#[test]
 fn only_the_same_broker_on_the_same_connection_is_heard_without_a_check() {
     let progress = Progress { epoch: 2, max_offset: 700 };
     let (cluster, name, address) = ("C", "a", "a:1");
@@ -230,8 +260,8 @@ fn the_late_end_of_a_former_connection_means_nothing() {
         heartbeats.hear(10, "a", beat(id), SECOND);
     }
     assert_eq!(heartbeats.of("a", SECOND).count(), 128);
-    heartbeats.sweep(3_600 * SECOND);
-    assert_eq!(heartbeats.of("a", SECOND).count(), 0);
+    heartbeats.sweep(3_600 * SECOND, |_, beat| beat.id == 5);
+    assert_eq!(heartbeats.of("a", SECOND).count(), 1, "only the member stays");
 }
 
 #[tokio::test(start_paused = true)]

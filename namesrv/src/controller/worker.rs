@@ -59,8 +59,10 @@ impl NameService {
                 _ => {}
             }
             if now >= swept + SWEEP_INTERVAL {
-                controller.heartbeats().sweep(now);
                 let view = self.reads.view_unchecked();
+                controller.heartbeats().sweep(now, |name, beat| {
+                    view.tables.group(name).is_some_and(|group| group.is_at(beat.id, &beat.address))
+                });
                 let mut memory = lock(&controller.memory);
                 memory.last_heard.retain(|name, _| view.tables.group(name).is_some());
                 swept = now;
@@ -140,6 +142,7 @@ impl NameService {
         let evidence = GroupEvidence::new(group, self.controller.heartbeats().of(name, now));
         let master = evidence.of(group, group.master()?).filter(|heard| heard.is_alive())?;
         let is_well = group.preferred.is_none_or(|id| group.master() == Some(id))
+            && !evidence.has_lost_messages(group, master.beat.id)
             && self.next_group_change(name, group, &evidence, None).is_none();
         is_well.then(|| master.beat.timeout - master.age)
     }

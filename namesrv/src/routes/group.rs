@@ -193,6 +193,11 @@ impl Group {
         Some(&self.members.get(&self.master()?)?.address)
     }
 
+    /// Whether it has this member at this address.
+    pub(crate) fn is_at(&self, id: u64, address: &str) -> bool {
+        self.members.get(&id).is_some_and(|member| member.address == address)
+    }
+
     /// Whether this member may become the master without an operator's consent to losses.
     pub(crate) fn may_elect(&self, id: u64) -> bool {
         let Some(member) = self.members.get(&id) else { return false };
