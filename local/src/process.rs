@@ -241,7 +241,9 @@ impl Process {
     pub async fn until_logged(&mut self, text: &str, within: Duration) -> io::Result<()> {
         let deadline = Instant::now() + within;
         while !self.log().contains(text) {
-            if self.exit_status().is_some() || Instant::now() > deadline {
+            // The text may be its last words.
+            let has_ended = self.exit_status().is_some() && !self.log().contains(text);
+            if has_ended || Instant::now() > deadline {
                 let (name, tail) = (&self.name, self.log_tail());
                 return Err(io::Error::other(format!("{name} never logged {text:?}:\n{tail}")));
             }

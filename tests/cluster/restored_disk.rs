@@ -1,10 +1,8 @@
 //! A replica whose disk was put back from an older copy is sent what it lacks, by the leader that already had its
 //! acknowledgement.
 
-use std::fs;
-use std::process::Command;
-
 use crate::support::cluster::{Cluster, Settings};
+use crate::support::process::copy_directory;
 
 const KEY: &str = "/v1/kv/ns/key";
 
@@ -22,7 +20,7 @@ async fn a_replica_on_an_older_copy_of_its_disk_catches_up_under_the_same_leader
 
     cluster.terminate(restored).ended().await;
     let (disk, copy) = (cluster.data_dir(restored), cluster.path("copy"));
-    assert!(Command::new("cp").arg("-r").args([&disk, &copy]).status().expect("cp").success());
+    copy_directory(&disk, &copy);
     cluster.start_replica(restored).await;
     // A follower may apply an entry before it has acknowledged it. Without the third replica, the write needs that
     // acknowledgement.
@@ -33,8 +31,7 @@ async fn a_replica_on_an_older_copy_of_its_disk_catches_up_under_the_same_leader
     cluster.converged().await;
 
     cluster.terminate(restored).ended().await;
-    fs::remove_dir_all(&disk).expect("removed");
-    fs::rename(&copy, &disk).expect("put back");
+    copy_directory(&copy, &disk);
     cluster.start_replica(restored).await;
     let local = format!("{KEY}?consistency=local");
     cluster.same_everywhere(&local, |seen| seen.text().contains("new")).await;

@@ -86,3 +86,9 @@ impl Drop for Process {
         }
     }
 }
+
+/// Makes `to` a copy of `from`, whatever it held before.
+pub(crate) fn copy_directory(from: &Path, to: &Path) {
+    let _ = std::fs::remove_dir_all(to);
+    assert!(Command::new("cp").arg("-a").args([from, to]).status().expect("cp").success());
+}

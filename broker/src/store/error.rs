@@ -71,7 +71,7 @@ pub enum StoreError {
     #[error(
         "the commit log is damaged at offset {offset} (file {file}): {reason}; acknowledged messages \
          follow, so nothing was cut. If the broker's file `checkpoint` was renamed, rename it back: the \
-         broker then starts, and passes over what cannot be read. Else restore the file from a copy, \
+         broker then starts, and passes over what cannot be read. Else restore the file from a complete copy, \
          or move the data directory away to start empty"
     )]
     Damaged {

@@ -20,7 +20,7 @@ use super::disk::{Disk, FileDisk};
 use super::flush::{FatalError, Flush, SyncProgress};
 use super::own::{self, Kind};
 use super::read::Reader;
-use super::recovery::{Refusal, first_offset, replay};
+use super::recovery::{Refusal, first_offset, replay, require_message_at};
 use super::replica_file::ReplicaFile;
 use super::retention::{AGES_FILE, Ages, Retention};
 use super::segment::{self, create, cut_log};
@@ -95,6 +95,12 @@ impl Store {
             && segment::list(&*disk)?.last().is_some_and(|(start, bytes)| log_min < start + bytes)
         {
             tracing::info!("no checkpoint that fits: rebuilding queues and index from the log");
+        }
+        // A member must not claim messages that it lacks: it could be elected in place of one that has them.
+        let newest = derived.queues().all().map(|(.., queue)| queue.last_physical).max();
+        if let Some(newest) = newest.filter(|at| replica.is_some() && (log_min..from).contains(at))
+        {
+            require_message_at(&*disk, newest)?;
         }
         let mut on_batch = |batch: &[StoredMessage], end: u64| {
             take_in(&derived, batch, end, replica.is_some())?;

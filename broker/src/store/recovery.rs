@@ -112,6 +112,19 @@ pub(super) fn replay(
     Ok(replayed)
 }
 
+/// Fails if the log is blank where the checkpoint has a message. Segments have their full size from the start, so a replay
+/// from the checkpoint does not notice an older copy of one.
+pub(super) fn require_message_at(disk: &dyn Disk, offset: u64) -> Result<(), StoreError> {
+    let segments = segment::list(disk)?;
+    let Some(&(start, _)) = segments.iter().rfind(|(start, _)| *start <= offset) else {
+        return Ok(());
+    };
+    let (file, mut size) = (disk.open(LOG_DIRECTORY, start).context("open a segment")?, [0; 4]);
+    file.read_up_to(&mut size, offset - start).context("read a segment")?;
+    let reason = "the newest message is missing, as in an older copy of the log";
+    if size == [0; 4] { Err(damaged(start, offset, reason.to_owned())) } else { Ok(()) }
+}
+
 fn damaged(start: u64, offset: u64, reason: String) -> StoreError {
     StoreError::Damaged { file: segment_name(start), offset, reason }
 }

@@ -2,7 +2,6 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
-use std::process::Command;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
@@ -15,7 +14,7 @@ use super::settings;
 use crate::support::cluster::Cluster;
 use crate::support::consumers::members::{Members, Processed};
 use crate::support::consumers::program;
-use crate::support::process::Process;
+use crate::support::process::{Process, copy_directory};
 
 const TOPIC: &str = "orders";
 const QUEUES: usize = 6;
@@ -201,8 +200,7 @@ async fn members_go_back_to_where_the_new_master_has_other_messages() {
     let mut cluster = Cluster::start(settings()).await;
     let mq = program::connect(&cluster.namesrv()).await;
     new_master(&mut cluster, "master", &["both 0", "both 1"]).await.stop().await;
-    let (data, copy) = (cluster.path("master"), cluster.path("slave"));
-    assert!(Command::new("cp").arg("-a").args([&data, &copy]).status().expect("cp").success());
+    copy_directory(&cluster.path("master"), &cluster.path("slave"));
 
     let mut broker = new_master(&mut cluster, "master", &["lost 2", "lost 3"]).await;
     let member = |group| mq.consumer(group).subscribe(TOPIC, "*");

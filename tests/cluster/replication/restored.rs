@@ -1,4 +1,4 @@
-//! A restored name cluster elects nobody by the masters and in-sync sets of its backup, which may be out of date.
+//! Old copies decide no election: neither the backup of a name cluster, nor a member's directory or log.
 
 use signpost_client::types::GroupEntry;
 
@@ -7,6 +7,7 @@ use crate::backup::{busy, lose_disk, restore, save};
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::group::{Member, NAME, TOPIC, insist, led_by, send};
 use crate::support::patient::{STEP_WITHIN, until};
+use crate::support::process::copy_directory;
 
 /// A master and a slave, and a backup that has both in sync.
 async fn saved_pair() -> (Cluster, Member, Member) {
@@ -60,4 +61,32 @@ async fn producers_avoid_a_restored_group_until_it_has_elected_a_master() {
     slave.start("");
     led_by(&cluster, master.address, 2).await;
     until("producers can send", async || cluster.signpost(&explain).await.result()).await;
+}
+
+#[tokio::test]
+async fn a_master_with_an_old_copy_of_its_log_or_directory_does_not_serve() {
+    let ((cluster, mut master, mut slave), client) = (super::pair("").await, client());
+    let (data, old) = (master.data_dir.clone(), cluster.path("old"));
+    master.process().pause().await;
+    copy_directory(&data, &old);
+    master.process().resume();
+    insist(&client, master.address, send(TOPIC, "", "x".repeat(100_000))).await;
+    let reported =
+        |group: &GroupEntry| group.members.iter().all(|of| of.max_offset > Some(100_000));
+    cluster.group(STEP_WITHIN, "both have reported it", reported).await;
+    slave.kill();
+    led_by(&cluster, master.address, 1).await;
+    master.stop().await;
+    copy_directory(&data, &cluster.path("whole"));
+    for (part, words) in [("commitlog", "newest message is missing"), ("", "all of its former log")]
+    {
+        copy_directory(&old.join(part), &data.join(part));
+        master.start("");
+        master.process().says(words).await;
+        master.kill();
+    }
+    copy_directory(&cluster.path("whole"), &data);
+    master.start("");
+    serves(&client, master.address, TOPIC, &[&"x".repeat(100_000)]).await;
+    insist(&client, master.address, send(TOPIC, "", "it is the master again")).await;
 }
