@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use smart_default::SmartDefault;
 
 use super::{null_is, null_is_default};
 
@@ -23,17 +24,20 @@ pub struct DataVersion {
 
 /// A topic's queues on one broker. Absent fields have these defaults: 16 read and 16 write queues,
 /// perm 6, flag 0, not ordered.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, SmartDefault, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct TopicConfig {
     /// Queues that consumers read.
     #[serde(deserialize_with = "null_is::<16, _>")]
+    #[default(16)]
     pub read_queue_nums: u32,
     /// Queues that producers write.
     #[serde(deserialize_with = "null_is::<16, _>")]
+    #[default(16)]
     pub write_queue_nums: u32,
     /// 4 read, 2 write, 1 inherit.
     #[serde(deserialize_with = "null_is::<6, _>")]
+    #[default(6)]
     pub perm: u32,
     /// RocketMQ's `topicSysFlag`.
     #[serde(deserialize_with = "null_is_default")]
@@ -41,12 +45,6 @@ pub struct TopicConfig {
     /// Whether its owner declared it ordered.
     #[serde(deserialize_with = "null_is_default")]
     pub order: bool,
-}
-
-impl Default for TopicConfig {
-    fn default() -> Self {
-        Self { read_queue_nums: 16, write_queue_nums: 16, perm: 6, topic_sys_flag: 0, order: false }
-    }
 }
 
 /// Body of `PUT /v1/brokers/{cluster}/{name}/{id}`, which replaces all topics of the broker.

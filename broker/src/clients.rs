@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use signpost_remoting::body::consumers::{ClientConnection, ProducerInfo};
 use signpost_remoting::body::heartbeat::{ConsumerData, Heartbeat, by_topic};
 use signpost_remoting::body::{ConsumerConnections, Subscription};
+use smart_default::SmartDefault;
 
 /// A member that has sent no heartbeat for this long is removed. RocketMQ: 120 s.
 pub(crate) const SILENCE_MS: i64 = 120_000;
@@ -37,16 +38,10 @@ struct ConsumerGroup<C> {
 pub(crate) type Changed<C> = Vec<(String, Vec<C>)>;
 
 /// All groups with members. `C` is a connection; each has a number of its own.
-#[derive(Debug)]
+#[derive(Debug, SmartDefault)]
 pub(crate) struct Clients<C> {
     consumers: BTreeMap<String, ConsumerGroup<C>>,
     producers: BTreeMap<String, Members<C>>,
-}
-
-impl<C> Default for Clients<C> {
-    fn default() -> Self {
-        Self { consumers: BTreeMap::new(), producers: BTreeMap::new() }
-    }
 }
 
 impl<C: Clone> Clients<C> {

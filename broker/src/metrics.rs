@@ -19,6 +19,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::registry::Registry;
 use signpost_remoting::body::stats::PassedSince;
+use smart_default::SmartDefault;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
@@ -73,10 +74,11 @@ impl<const N: usize> Traffic<N> {
     }
 }
 
-#[derive(Debug)]
+#[derive(Debug, SmartDefault)]
 pub(crate) struct Metrics {
     /// When the broker started, in ms since 1970.
     pub(crate) started_ms: i64,
+    #[default(Instant::now())]
     started: Instant,
     pulls_without_messages: AtomicU64,
     rates: Mutex<Rates>,
@@ -85,7 +87,9 @@ pub(crate) struct Metrics {
     /// How long reads for pulls took.
     pub(crate) get_times: Times,
     /// All messages that were stored, and all that consumers got.
+    #[default(Counted::new(0))]
     pub(crate) broker_put: Counted,
+    #[default(Counted::new(0))]
     pub(crate) broker_got: Counted,
     /// Messages that were stored, by topic.
     topics_put: Statistics,
@@ -99,22 +103,7 @@ pub(crate) struct Metrics {
 
 impl Metrics {
     pub(crate) fn new(started_ms: i64) -> Self {
-        Self {
-            started_ms,
-            started: Instant::now(),
-            pulls_without_messages: AtomicU64::new(0),
-            rates: Mutex::default(),
-            put_times: Times::default(),
-            get_times: Times::default(),
-            broker_put: Counted::new(0),
-            broker_got: Counted::new(0),
-            topics_put: Statistics::default(),
-            groups_got: Statistics::default(),
-            groups_gave_back: Statistics::default(),
-            stored: Traffic::default(),
-            pulled: Traffic::default(),
-            dead_letters: Traffic::default(),
-        }
+        Self { started_ms, ..Self::default() }
     }
 
     /// Messages for a topic have been stored.

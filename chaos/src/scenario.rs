@@ -8,6 +8,7 @@ use std::time::Duration;
 use itertools::Itertools as _;
 use serde::{Deserialize, Serialize};
 use signpost_local::plan::options;
+use smart_default::SmartDefault;
 
 use crate::access::AccessChoice;
 use crate::faults::kind::{FaultKind, MessageRunKind};
@@ -52,95 +53,84 @@ pub fn short() -> impl Iterator<Item = &'static str> {
 }
 
 /// A run, but for its seed.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, SmartDefault, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields, default)]
 pub struct Scenario {
     /// A short name.
+    #[default("usual")]
     pub name: String,
     /// What it is for.
+    #[default("everything that can be made to go wrong on this machine")]
     pub about: String,
     /// How long faults are injected, in seconds.
+    #[default(60)]
     pub duration_s: u64,
     /// How many replicas bootstrap the cluster: 3 or 5.
+    #[default(3)]
     pub replicas: u64,
     /// Embedded brokers.
+    #[default(2)]
     pub brokers: u64,
     /// Producers, which send to them.
+    #[default(1)]
     pub producers: u64,
     /// Clients of the name service; each owns a broker that exists in the name service alone.
+    #[default(8)]
     pub clients: u64,
     /// The longest pause of a client between two calls, in milliseconds.
+    #[default(40)]
     pub pause_ms: u64,
     /// In how many of a thousand choices a client stops the heartbeats of its broker until that has expired.
+    #[default(4)]
     pub silences_per_mille: u64,
     /// Faults, by kind or group; one that is named twice comes twice as often.
+    #[default(vec!["all".to_owned()])]
     pub faults: Vec<String>,
     /// From the end of a fault to the next of its lane, in milliseconds: from, and to. Short enough, at
     /// times, to begin before the cluster has recovered.
+    #[default((100, 900))]
     pub gap_ms: (u64, u64),
     /// How the network between the replicas is made.
+    #[default(NetworkKind::Auto)]
     pub network: NetworkKind,
     /// From one replica to another and back, in milliseconds; only with the network `proxies`.
     pub round_trip_ms: u64,
     /// The leases of all brokers, in milliseconds.
+    #[default(2_000)]
     pub lease_ttl_ms: u64,
     /// Between two looks for silent brokers, in milliseconds.
+    #[default(200)]
     pub scan_interval_ms: u64,
     /// Brokers of a registration storm.
+    #[default(200)]
     pub storm_brokers: u64,
     /// Stock brokers, which register on port 9876; every other one through a load balancer.
+    #[default(4)]
     pub stock_brokers: u64,
     /// Bytes of a large registration.
+    #[default(4 << 20)]
     pub large_bytes: u64,
     /// Brokers that only keep their leases, as a crowd does.
     pub fleet_brokers: u64,
     /// Topics of all of these together.
     pub fleet_topics: u64,
     /// Whether access control is enforced: `by-seed`, `open` or `enforced`.
+    #[default(AccessChoice::BySeed)]
     pub access: AccessChoice,
     /// Memory and descriptors are to stay flat, and the crowd is to keep its leases.
     pub soak: bool,
     /// A client history that is longer is not kept: the run ends then.
+    #[default(1_000_000)]
     pub operations_max: usize,
     /// Further options of every replica, as `signpost namesrv` takes them.
+    #[default(options([
+        ("snapshot-every", "300"),
+        ("log-keep", "30"),
+        ("brake-share", "1.0"),
+        // So that rows go into sled while faults strike.
+        ("disk-cache", "4MiB"),
+    ]))]
     pub options: BTreeMap<String, String>,
-}
-
-impl Default for Scenario {
-    fn default() -> Scenario {
-        Scenario {
-            name: "usual".to_owned(),
-            about: "everything that can be made to go wrong on this machine".to_owned(),
-            duration_s: 60,
-            replicas: 3,
-            brokers: 2,
-            producers: 1,
-            clients: 8,
-            pause_ms: 40,
-            silences_per_mille: 4,
-            faults: vec!["all".to_owned()],
-            gap_ms: (100, 900),
-            network: NetworkKind::Auto,
-            round_trip_ms: 0,
-            lease_ttl_ms: 2_000,
-            scan_interval_ms: 200,
-            storm_brokers: 200,
-            stock_brokers: 4,
-            large_bytes: 4 << 20,
-            fleet_brokers: 0,
-            fleet_topics: 0,
-            access: AccessChoice::BySeed,
-            soak: false,
-            operations_max: 1_000_000,
-            options: options([
-                ("snapshot-every", "300"),
-                ("log-keep", "30"),
-                ("brake-share", "1.0"),
-                // So that rows go into sled while faults strike.
-                ("disk-cache", "4MiB"),
-            ]),
-        }
-    }
 }
 
 impl Scenario {

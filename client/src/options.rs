@@ -2,47 +2,40 @@
 
 use std::time::Duration;
 
+use smart_default::SmartDefault;
+
 use crate::types::Secret;
 
 /// Deadlines and limits of a client.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, SmartDefault)]
 pub struct Options {
     /// A call with all its attempts.
+    #[default(Duration::from_secs(3))]
     pub call_timeout: Duration,
     /// One attempt at one replica.
+    #[default(Duration::from_secs(1))]
     pub attempt_timeout: Duration,
     /// Connecting to one replica.
+    #[default(Duration::from_millis(500))]
     pub connect_timeout: Duration,
     /// A read without an answer after this time is also sent to another replica.
+    #[default(Duration::from_millis(150))]
     pub hedge_after: Duration,
     /// A connection that was idle for longer is not used again. The replica may be closing it, and a write that is lost in
     /// this way has an unknown outcome.
+    #[default(Duration::from_secs(15))]
     pub max_idle: Duration,
     /// Idle connections kept for each replica.
+    #[default(16)]
     pub max_idle_connections: usize,
     /// Largest answer that is read.
+    #[default(64 << 20)]
     pub max_answer_bytes: usize,
     /// The token for calls that change members, leadership, snapshots and alarms. Other calls do not carry it:
     /// [`Client::set_token`](crate::Client::set_token) is for a token of every call.
     pub admin_token: Option<Secret>,
     /// Seed of all jitter. `None` means a random one.
     pub seed: Option<u64>,
-}
-
-impl Default for Options {
-    fn default() -> Self {
-        Self {
-            call_timeout: Duration::from_secs(3),
-            attempt_timeout: Duration::from_secs(1),
-            connect_timeout: Duration::from_millis(500),
-            hedge_after: Duration::from_millis(150),
-            max_idle: Duration::from_secs(15),
-            max_idle_connections: 16,
-            max_answer_bytes: 64 << 20,
-            admin_token: None,
-            seed: None,
-        }
-    }
 }
 
 /// Why a client could not be made.

@@ -14,6 +14,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use smart_default::SmartDefault;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -41,27 +42,20 @@ const MIN_PAUSE: Duration = Duration::from_millis(20);
 const MAX_PAUSE: Duration = Duration::from_secs(1);
 
 /// How a watch behaves.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, SmartDefault)]
 pub struct WatchOptions {
     /// How long a replica waits for a change before it answers. At most a minute.
+    #[default(Duration::from_secs(30))]
     pub wait: Duration,
     /// How often routes are read anew, also without a change.
+    #[default(Duration::from_secs(30))]
     pub poll: Duration,
     /// How often the replica is probed while it waits.
+    #[default(Duration::from_secs(2))]
     pub probe: Duration,
     /// If a replica has had no quorum for longer, another one is asked.
+    #[default(Duration::from_secs(5))]
     pub max_quorum_age: Duration,
-}
-
-impl Default for WatchOptions {
-    fn default() -> Self {
-        Self {
-            wait: Duration::from_secs(30),
-            poll: Duration::from_secs(30),
-            probe: Duration::from_secs(2),
-            max_quorum_age: Duration::from_secs(5),
-        }
-    }
 }
 
 /// Routes, all read at one index. A topic is missing until it has been read.

@@ -8,6 +8,7 @@ use signpost_client::types::Route;
 use signpost_client::{ReadMode, RouteWatch, Secret, TlsDialer, WatchOptions};
 use signpost_producer::{Producer, ProducerConfig};
 use signpost_remoting::{ClientOptions, DialTls, Handler, SigningKey};
+use smart_default::SmartDefault;
 use tokio::time::timeout;
 
 use crate::brokers::Brokers;
@@ -20,7 +21,7 @@ const ANY_TOPIC: &str = "TBW102";
 const CALLS_MAX: usize = 65_536;
 
 /// TLS, credentials and deadlines of a [`Client`].
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, SmartDefault)]
 pub struct Options {
     /// TLS to the name cluster or the name servers. `None` means plain text.
     pub name_tls: Option<TlsClient>,
@@ -31,22 +32,11 @@ pub struct Options {
     /// Signs all requests in RocketMQ's protocol: those to brokers, and to a `namesrvAddr`.
     pub signing_key: Option<Arc<SigningKey>>,
     /// How long one request may take.
+    #[default(Duration::from_secs(5))]
     pub timeout: Duration,
     /// How often routes are read anew from a `namesrvAddr`. The HTTP API tells changes at once.
+    #[default(Duration::from_secs(10))]
     pub route_poll: Duration,
-}
-
-impl Default for Options {
-    fn default() -> Self {
-        Self {
-            name_tls: None,
-            broker_tls: None,
-            token: None,
-            signing_key: None,
-            timeout: Duration::from_secs(5),
-            route_poll: Duration::from_secs(10),
-        }
-    }
 }
 
 /// Where routes come from.

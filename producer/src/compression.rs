@@ -11,6 +11,7 @@ use std::io::{self, Read, Write as _};
 
 use bytes::Bytes;
 use signpost_remoting::message::sys_flag;
+use smart_default::SmartDefault;
 
 /// A compression format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -50,24 +51,20 @@ impl Codec {
 }
 
 /// How a producer compresses.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, SmartDefault, PartialEq, Eq)]
 pub struct Compression {
     /// The format.
     pub codec: Codec,
     /// The level, from 0 to 9. LZ4 ignores it. RocketMQ's default is 5.
+    #[default(5)]
     pub level: u8,
     /// Shorter bodies are not compressed (RocketMQ `compressMsgBodyOverHowmuch`, 4 KiB).
+    #[default(4096)]
     pub from_bytes: usize,
 }
 
 /// The highest level that all codecs know.
 pub(crate) const MAX_LEVEL: u8 = 9;
-
-impl Default for Compression {
-    fn default() -> Self {
-        Self { codec: Codec::default(), level: 5, from_bytes: 4096 }
-    }
-}
 
 impl Compression {
     /// The body to send, and its bits in the sysFlag. If compression would make the body larger, it is sent as it is.

@@ -8,6 +8,7 @@ use signpost_client::WatchOptions;
 use signpost_remoting::client::ClientOptions;
 use signpost_remoting::message::has_legal_characters;
 use signpost_remoting::response;
+use smart_default::SmartDefault;
 use tokio::sync::Semaphore;
 
 use crate::compression::{Compression, MAX_LEVEL};
@@ -20,24 +21,42 @@ const MAX_GROUP_BYTES: usize = 120;
 const RESERVED_GROUP: &str = "DEFAULT_PRODUCER";
 /// The broker belongs to another owner (RocketMQ `NO_BUYER_ID`).
 pub(crate) const NO_BUYER_ID: i32 = 204;
+/// The codes of RocketMQ 5, and `FLOW_CONTROL`, which only says that this broker is overloaded.
+const RETRY_CODES: [i32; 9] = [
+    response::SYSTEM_ERROR,
+    response::SYSTEM_BUSY,
+    response::SERVICE_NOT_AVAILABLE,
+    response::NO_PERMISSION,
+    response::TOPIC_NOT_EXIST,
+    NO_BUYER_ID,
+    response::NOT_IN_CURRENT_UNIT,
+    response::FLOW_CONTROL,
+    response::GO_AWAY,
+];
 
 /// Deadlines, retries and limits of a producer. The defaults are RocketMQ's where it has some.
-#[derive(Clone)]
+#[derive(Clone, SmartDefault)]
 pub struct ProducerConfig {
     /// The producer group.
+    #[default("SIGNPOST_PRODUCER")]
     pub group: String,
     /// How long a send may take, all attempts together (RocketMQ `sendMsgTimeout`).
+    #[default(Duration::from_secs(3))]
     pub send_timeout: Duration,
     /// How long one attempt may take if another may follow (RocketMQ `sendMsgMaxTimeoutPerRequest`). A broker that
     /// hangs costs no more than this. The last attempt has all the time that is left.
+    #[default(Duration::from_secs(1))]
     pub attempt_timeout: Duration,
     /// Attempts after the first (RocketMQ `retryTimesWhenSendFailed`).
+    #[default(2)]
     pub retries: u32,
     /// This replaces [`Self::retries`] for async sends, which are retried only when the broker was not reached or did not
     /// answer (RocketMQ `retryTimesWhenSendAsyncFailed`).
+    #[default(2)]
     pub async_retries: u32,
     /// After these response codes another broker is tried (RocketMQ `retryResponseCodes`). After other codes
     /// every broker would answer the same.
+    #[default(RETRY_CODES.into())]
     pub retry_codes: BTreeSet<i32>,
     /// Whether a message is sent to another broker, too, if the first one has stored it less safely than it should:
     /// with another status than [`SendStatus::Ok`](crate::SendStatus::Ok) (RocketMQ
@@ -46,14 +65,19 @@ pub struct ProducerConfig {
     pub retry_not_store_ok: bool,
     /// Whether there is a retry after an attempt with an unknown outcome. On: messages are delivered at least once, as
     /// with RocketMQ. Off: such a send ends as unknown, and its message is not stored twice.
+    #[default(true)]
     pub retry_unknown: bool,
     /// The topic whose route stands in for topics that do not exist yet.
+    #[default("TBW102")]
     pub default_topic: String,
     /// Queues that a topic gets when it is created by its first message.
+    #[default(4)]
     pub default_topic_queue_nums: u32,
     /// The size of the longest body, in bytes.
+    #[default(4 << 20)]
     pub max_message_bytes: usize,
     /// Which bodies are compressed, and how. `None` means that no body is compressed. Batches never are.
+    #[default(Some(Compression::default()))]
     pub compression: Option<Compression>,
     /// When slow and failing brokers are avoided for a while (RocketMQ `sendLatencyFaultEnable`). `None` means never.
     pub fault_avoidance: Option<FaultAvoidance>,
@@ -61,58 +85,23 @@ pub struct ProducerConfig {
     pub hooks: Hooks,
     /// How many sends may be under way at once. Others wait, at most until their own deadline (RocketMQ
     /// `backPressureForAsyncSendNum`).
+    #[default(1024)]
     pub max_in_flight: usize,
     /// How many bytes their bodies may have together (RocketMQ `backPressureForAsyncSendSize`).
+    #[default(100 << 20)]
     pub max_in_flight_bytes: usize,
     /// How often a heartbeat goes to the masters of all topics in use.
+    #[default(Duration::from_secs(30))]
     pub heartbeat_interval: Duration,
     /// How routes are kept up to date: by a long poll, with a periodic full read as a fallback.
     pub watch: WatchOptions,
     /// Connections to brokers.
     pub brokers: ClientOptions,
     /// This machine's address, for message ids.
+    #[default(Ipv4Addr::LOCALHOST.into())]
     pub client_ip: IpAddr,
     /// The seed for the choice of the first queue, and for the random part of message ids. `None` means a random seed.
     pub seed: Option<u64>,
-}
-
-impl Default for ProducerConfig {
-    fn default() -> Self {
-        Self {
-            group: "SIGNPOST_PRODUCER".to_owned(),
-            send_timeout: Duration::from_secs(3),
-            attempt_timeout: Duration::from_secs(1),
-            retries: 2,
-            async_retries: 2,
-            // The codes of RocketMQ 5, and `FLOW_CONTROL`, which only says that this broker is overloaded.
-            retry_codes: BTreeSet::from([
-                response::SYSTEM_ERROR,
-                response::SYSTEM_BUSY,
-                response::SERVICE_NOT_AVAILABLE,
-                response::NO_PERMISSION,
-                response::TOPIC_NOT_EXIST,
-                NO_BUYER_ID,
-                response::NOT_IN_CURRENT_UNIT,
-                response::FLOW_CONTROL,
-                response::GO_AWAY,
-            ]),
-            retry_not_store_ok: false,
-            retry_unknown: true,
-            default_topic: "TBW102".to_owned(),
-            default_topic_queue_nums: 4,
-            max_message_bytes: 4 << 20,
-            compression: Some(Compression::default()),
-            fault_avoidance: None,
-            hooks: Hooks::default(),
-            max_in_flight: 1024,
-            max_in_flight_bytes: 100 << 20,
-            heartbeat_interval: Duration::from_secs(30),
-            watch: WatchOptions::default(),
-            brokers: ClientOptions::default(),
-            client_ip: Ipv4Addr::LOCALHOST.into(),
-            seed: None,
-        }
-    }
 }
 
 /// Why a producer cannot work with its configuration.

@@ -10,17 +10,21 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use smart_default::SmartDefault;
 use tokio::time::Instant;
 
 /// How slow and failing brokers are avoided.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, SmartDefault, PartialEq, Eq)]
 pub struct FaultAvoidance {
     /// Latencies in ascending order (RocketMQ `latencyMax`).
+    #[default([50, 100, 550, 1_800, 3_000, 5_000, 15_000].map(Duration::from_millis).into())]
     pub latency_max: Vec<Duration>,
     /// How long a broker is avoided whose latency has reached the one at the same position (RocketMQ
     /// `notAvailableDuration`).
+    #[default([0, 0, 2_000, 5_000, 6_000, 10_000, 30_000].map(Duration::from_millis).into())]
     pub not_available: Vec<Duration>,
     /// The latency that a failed attempt stands for.
+    #[default(Duration::from_secs(10))]
     pub failure_latency: Duration,
     /// Probes brokers that failed. If all brokers are avoided, one that can be reached is then preferred. `None` means
     /// that there are no probes, and a failure does not mean that a broker cannot be reached.
@@ -28,30 +32,14 @@ pub struct FaultAvoidance {
 }
 
 /// How brokers that failed are probed (RocketMQ `startDetectorEnable`).
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, SmartDefault, PartialEq, Eq)]
 pub struct Detector {
     /// The time between two probes of a broker.
+    #[default(Duration::from_secs(2))]
     pub interval: Duration,
     /// How long a probe may take.
+    #[default(Duration::from_millis(200))]
     pub timeout: Duration,
-}
-
-impl Default for Detector {
-    fn default() -> Self {
-        Self { interval: Duration::from_secs(2), timeout: Duration::from_millis(200) }
-    }
-}
-
-impl Default for FaultAvoidance {
-    fn default() -> Self {
-        let millis = |list: [u64; 7]| list.map(Duration::from_millis).to_vec();
-        Self {
-            latency_max: millis([50, 100, 550, 1_800, 3_000, 5_000, 15_000]),
-            not_available: millis([0, 0, 2_000, 5_000, 6_000, 10_000, 30_000]),
-            failure_latency: Duration::from_secs(10),
-            detector: None,
-        }
-    }
 }
 
 impl FaultAvoidance {

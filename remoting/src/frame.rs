@@ -6,6 +6,7 @@
 //! Source: RocketMQ `NettyDecoder`, `RemotingCommand.decode`.
 
 use bytes::{Buf, BufMut, BytesMut};
+use smart_default::SmartDefault;
 use tokio_util::codec::{Decoder, Encoder};
 
 use crate::prepared::{Halves, Prepared};
@@ -24,19 +25,15 @@ const HEADER_LENGTH_MAX_BYTES: usize = 0x00FF_FFFF;
 const REUSED_BYTES_MAX: usize = 2 * 1024 * 1024;
 
 /// The limits of one frame.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, SmartDefault, PartialEq, Eq)]
 pub struct FrameLimits {
     /// Largest whole frame, length word included. RocketMQ's default is 16 MiB.
+    #[default(16 * 1024 * 1024)]
     pub max_frame_bytes: usize,
     /// Largest header. Headers carry message properties (at most 32,767 characters, six bytes each
     /// when all are escaped) and little else.
+    #[default(1024 * 1024)]
     pub max_header_bytes: usize,
-}
-
-impl Default for FrameLimits {
-    fn default() -> Self {
-        Self { max_frame_bytes: 16 * 1024 * 1024, max_header_bytes: 1024 * 1024 }
-    }
 }
 
 /// Why bytes are not a frame, or a command cannot be written as one. After an error of decoding it is unknown

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use signpost_local::http::{Caller, Request};
 use signpost_namesrv::routes::command::{
-    BrokerKey, Claim, DataVersion, Patch, Protocol, QueueConfig, Register, RouteCommand, Unregister,
+    BrokerKey, Claim, Patch, Protocol, QueueConfig, Register, RouteCommand, Unregister,
 };
 use signpost_raft::machine::Index;
 use tokio::time::sleep;
@@ -262,16 +262,8 @@ pub fn registration(
         key,
         protocol: Protocol::Http,
         claim: Some(claim),
-        ha_address: String::new(),
-        data_version: DataVersion::default(),
         lease_ttl_ms: lease_ttl.as_millis() as u64,
-        filter_servers: None,
-        enable_acting_master: None,
-        zone: None,
-        base: None,
         topics: topics.into_iter().collect(),
-        gone: Vec::new(),
-        takeover: false,
-        mappings: BTreeMap::new(),
+        ..Register::default()
     }
 }

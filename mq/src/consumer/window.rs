@@ -7,6 +7,7 @@
 use std::collections::VecDeque;
 
 use signpost_remoting::pull::PullResponse;
+use smart_default::SmartDefault;
 
 use crate::brokers::Amount;
 
@@ -23,7 +24,7 @@ struct Entry {
     is_finished: bool,
 }
 
-#[derive(Debug)]
+#[derive(Debug, SmartDefault)]
 pub(super) struct Window<T> {
     /// The offset of the next pull.
     next: i64,
@@ -35,13 +36,6 @@ pub(super) struct Window<T> {
     unfinished: Amount,
     /// How many messages the program has in its hands, those from before a restart included.
     in_hand: usize,
-}
-
-impl<T> Default for Window<T> {
-    fn default() -> Self {
-        let (entries, waiting, unfinished) = Default::default();
-        Self { next: 0, entries, first: 0, waiting, unfinished, in_hand: 0 }
-    }
 }
 
 impl<T> Window<T> {

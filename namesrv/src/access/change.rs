@@ -4,25 +4,22 @@
 
 use serde::{Deserialize, Serialize};
 pub use signpost_api::AccessMode;
+use smart_default::SmartDefault;
 
 use super::credential::{AccessRole, BrokerPattern, Credential, Proof};
 use super::sealing::SealedSecret;
 use crate::routes::command::Name;
 
 /// The settings of the access table.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, SmartDefault, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct AccessSettings {
+    #[default(AccessMode::Open)]
     pub(crate) mode: AccessMode,
     /// Whether anonymous callers may read.
+    #[default(true)]
     pub(crate) anonymous_reads: bool,
     /// The key with which calls to brokers are signed.
     pub(crate) brokers_key: Option<BrokersKey>,
-}
-
-impl Default for AccessSettings {
-    fn default() -> Self {
-        Self { mode: AccessMode::Open, anonymous_reads: true, brokers_key: None }
-    }
 }
 
 /// The key with which the name service signs its calls to brokers: RocketMQ's AccessKey and SecretKey.

@@ -1,14 +1,12 @@
 //! Commands and replicas as tests have them.
 
-use std::collections::BTreeMap;
-
 use signpost_raft::machine::{Index, NodeId};
 use uuid::Uuid;
 
 use crate::log::{Member, MemberRole, Role, Status};
 use crate::routes::command::{
-    AccessRole, BrokerKey, Caller, Claim, DataVersion, Expire, ExpiryCause, Identity, Protocol,
-    QueueConfig, Register, RouteCommand, Unregister,
+    AccessRole, BrokerKey, Caller, Claim, Expire, ExpiryCause, Identity, Protocol, QueueConfig,
+    Register, RouteCommand, Unregister,
 };
 
 /// The master of this name.
@@ -28,17 +26,9 @@ pub fn registration(name: &str, seq: u64, topics: &[&str]) -> Register {
         protocol: Protocol::Http,
         claim: Some(Claim { incarnation: 1, seq }),
         address: format!("{name}:10911"),
-        ha_address: String::new(),
-        data_version: DataVersion::default(),
         lease_ttl_ms: 120_000,
-        filter_servers: None,
-        enable_acting_master: None,
-        zone: None,
-        base: None,
         topics: topics.iter().map(|topic| ((*topic).to_owned(), queues())).collect(),
-        gone: Vec::new(),
-        takeover: false,
-        mappings: BTreeMap::new(),
+        ..Register::default()
     }
 }
 

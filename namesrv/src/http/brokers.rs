@@ -157,13 +157,9 @@ fn register_of(
         data_version: body.data_version.map(data_version).unwrap_or_default(),
         lease_ttl_ms,
         filter_servers: body.filter_servers,
-        enable_acting_master: None,
-        zone: None,
-        base: None,
         topics: topics(body.topics, limits, |topic, config| queue_config(topic, &config))?,
-        gone: Vec::new(),
         takeover,
-        mappings: BTreeMap::new(),
+        ..Register::default()
     })
 }
 

@@ -17,6 +17,7 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper_util::rt::TokioIo;
 use signpost_tls::{AcceptedStream, PortSecurity, TlsPeer};
+use smart_default::SmartDefault;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
@@ -30,23 +31,19 @@ use crate::config::Limits;
 use crate::errors::ServiceError;
 
 /// Limits of one HTTP listener.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, SmartDefault)]
 pub struct ServeLimits {
     /// Connections that may be open at once. Requests on further ones wait a few seconds and are then refused, except
     /// those of health checks and operators, and the heartbeats of leases.
+    #[default(Limits::default().connections)]
     pub connections_max: usize,
     /// How long a request's head may take to arrive, and how long a connection may be idle. It is closed after this
     /// time to twice this time.
+    #[default(30_000)]
     pub header_read_ms: u64,
     /// How long requests in flight may continue after the shutdown has begun.
+    #[default(10_000)]
     pub drain_ms: u64,
-}
-
-impl Default for ServeLimits {
-    fn default() -> Self {
-        let connections_max = Limits::default().connections;
-        Self { connections_max, header_read_ms: 30_000, drain_ms: 10_000 }
-    }
 }
 
 /// A TCP listener whose connections send without delay (`TCP_NODELAY`).

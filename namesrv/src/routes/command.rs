@@ -31,7 +31,7 @@ pub type ClusterName = String;
 pub type Name = Arc<str>;
 
 /// The identity of a broker. Its address may change, its identity does not.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct BrokerKey {
     pub cluster: ClusterName,
     /// The name that it shares with its master or slaves.
@@ -72,9 +72,10 @@ pub struct QueueMapping {
 }
 
 /// The protocol of a registration. The two have different rules (docs/GUARANTEES.md, "Registrations").
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Protocol {
     /// `PUT` or `PATCH`: sequence numbers order the writes, and a registration replaces all topics.
+    #[default]
     Http,
     /// RocketMQ's `REGISTER_BROKER`: data versions order the writes, and a registration adds its topics.
     Remoting,
@@ -96,7 +97,7 @@ pub struct Base {
 }
 
 /// A registration, or what changed in one.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Register {
     pub key: BrokerKey,
     pub protocol: Protocol,

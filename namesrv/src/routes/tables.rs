@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
 use signpost_raft::machine::{Index, NodeId};
+use smart_default::SmartDefault;
 
 use super::changes::Changes;
 use super::command::{BrokerKey, BrokerName, Claim};
@@ -26,8 +27,9 @@ use crate::access::AccessTable;
 ///
 /// Cloning takes constant time, because versions share the memory that they have in common. Only
 /// [`RouteTables::apply`] and [`RouteTables::restore`] change the tables.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, SmartDefault)]
 pub struct RouteTables {
+    #[default(1)]
     pub(super) cluster_version: u32,
     /// `topicQueueTable`.
     pub(super) topics: OrdMap<Name, Arc<TopicRow>>,
@@ -43,6 +45,7 @@ pub struct RouteTables {
     pub(super) kv: OrdMap<Name, OrdMap<Name, Arc<KvRow>>>,
     /// A *fence* is the highest claim of a removed broker. It is kept to refuse that broker's late writes. A live broker
     /// has none: its highest claim is in its registration.
+    #[default(Removed::new(FENCES_MAX))]
     pub(super) fences: Removed<Arc<BrokerKey>, Claim>,
     /// Who may do what.
     pub(super) access: Arc<AccessTable>,
@@ -53,11 +56,13 @@ pub struct RouteTables {
     /// Derived from `topics` and `live`.
     pub(super) names: OrdMap<Name, NameIndex>,
     /// Deleted topics, for `Signpost-Modified` of a 404 and for reads that wait for a topic. Not replicated.
+    #[default(Removed::new(DELETIONS_MAX))]
     pub(super) deletions: Removed<Name, ()>,
     /// Not replicated.
     pub(super) changes: Changes,
     /// In no digest.
     pub(super) history: History,
+    #[default(Row::ClusterVersion(1).share())]
     pub(super) digest: u128,
 }
 
@@ -77,40 +82,16 @@ pub(crate) struct KnownBrokers {
     clusters: OrdMap<Name, OrdSet<Name>>,
 }
 
-impl Default for RouteTables {
-    fn default() -> Self {
-        Self::new()
-    }
-}
-
 impl RouteTables {
     /// Empty tables.
     pub fn new() -> Self {
-        Self::with_fences_max(FENCES_MAX)
+        Self::default()
     }
 
     /// Empty tables that remember this many removed brokers. All replicas must have the same number, so only tests
     /// choose another one.
     pub fn with_fences_max(fences_max: usize) -> Self {
-        let cluster_version = 1;
-        Self {
-            cluster_version,
-            topics: OrdMap::new(),
-            brokers: OrdMap::new(),
-            clusters: OrdMap::new(),
-            live: OrdMap::new(),
-            filter_servers: OrdMap::new(),
-            kv: OrdMap::new(),
-            fences: Removed::new(fences_max),
-            access: Arc::default(),
-            drains: OrdMap::new(),
-            groups: OrdMap::new(),
-            names: OrdMap::new(),
-            deletions: Removed::new(DELETIONS_MAX),
-            changes: Changes::default(),
-            history: History::default(),
-            digest: Row::ClusterVersion(cluster_version).share(),
-        }
+        Self { fences: Removed::new(fences_max), ..Self::default() }
     }
 
     /// Equal for equal tables on every replica.

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
+use smart_default::SmartDefault;
 
 use super::DataVersion;
 use super::declare::{bodies, from_json, to_json};
@@ -13,47 +14,39 @@ use super::json::{self, Allowance};
 
 bodies! {
     /// RocketMQ's `SubscriptionGroupConfig`, with the fields that a broker uses.
+    /// The defaults are those of RocketMQ's class.
+    #[derive(SmartDefault)]
     pub SubscriptionGroup {
         /// The master's id.
         broker_id: i64 = "brokerId";
         /// Whether each member may read every message.
+        #[default(true)]
         consume_broadcast_enable: bool = "consumeBroadcastEnable";
         /// Whether the group may consume at all.
+        #[default(true)]
         consume_enable: bool = "consumeEnable";
         /// Whether the group begins at the oldest message.
+        #[default(true)]
         consume_from_min_enable: bool = "consumeFromMinEnable";
         /// The group.
         group_name: String = "groupName";
         /// Whether members are told when others come and go.
+        #[default(true)]
         notify_consumer_ids_changed_enable: bool = "notifyConsumerIdsChangedEnable";
         /// Retries until a message goes to the dead-letter topic.
+        #[default(16)]
         retry_max_times: i32 = "retryMaxTimes";
         /// Queues of its retry topic.
+        #[default(1)]
         retry_queue_nums: i32 = "retryQueueNums";
         /// The broker that a slow consumer is sent to.
+        #[default(1)]
         which_broker_when_consume_slowly: i64 = "whichBrokerWhenConsumeSlowly";
     }
 }
 
 from_json!(SubscriptionGroup);
 to_json!(SubscriptionGroup);
-
-impl Default for SubscriptionGroup {
-    /// The values of a new object of RocketMQ's class.
-    fn default() -> Self {
-        Self {
-            broker_id: 0,
-            consume_broadcast_enable: true,
-            consume_enable: true,
-            consume_from_min_enable: true,
-            group_name: String::new(),
-            notify_consumer_ids_changed_enable: true,
-            retry_max_times: 16,
-            retry_queue_nums: 1,
-            which_broker_when_consume_slowly: 1,
-        }
-    }
-}
 
 impl SubscriptionGroup {
     /// The settings of a group that nobody has configured.

@@ -1,5 +1,7 @@
 //! What a broker registers of one topic, and the version of its table of topics.
 
+use smart_default::SmartDefault;
+
 use super::declare::{bodies, from_json};
 use super::json::{self, exactly, table};
 use super::{MAPPING_VERSION, Table};
@@ -11,21 +13,28 @@ bodies! {
     /// RocketMQ's `TopicConfig` without the topic's name, which is the key in the table of topics, and without the
     /// filter type and the attributes, which name servers do not use. Numbers are not checked here; the service
     /// decides whether they make sense.
+    /// The defaults are those of RocketMQ's class.
+    #[derive(SmartDefault)]
     pub TopicConfig {
         /// Whether the topic is ordered.
         order: bool = "order";
         /// 4 read, 2 write, 1 inherit, 8 priority (unused).
+        #[default(6)]
         perm: i32 = "perm";
         /// Queues that consumers read.
+        #[default(16)]
         read_queue_nums: i32 = "readQueueNums";
         /// Bit 0: a unit topic; bit 1: it has unit subscriptions.
         topic_sys_flag: i32 = "topicSysFlag";
         /// Queues that producers write.
+        #[default(16)]
         write_queue_nums: i32 = "writeQueueNums";
     }
 
     /// RocketMQ's `TopicQueueMappingInfo`: which of a static topic's queues one broker owns (5.x). A
     /// name server stores it and hands it out.
+    /// The defaults are those of RocketMQ's class.
+    #[derive(SmartDefault)]
     pub TopicQueueMappingInfo {
         /// The broker that owns them.
         bname: String = "bname";
@@ -36,6 +45,7 @@ bodies! {
         /// Grows with each move; clients use the mapping with the highest epoch.
         epoch: i64 = "epoch";
         /// `__global__`.
+        #[default("__global__")]
         scope: String = "scope";
         /// The topic.
         topic: String = "topic";
@@ -66,29 +76,6 @@ impl DataVersion {
         }
         let Self { counter, timestamp_ms, .. } = self;
         format!("{{\"counter\":{counter},\"timestamp\":{timestamp_ms}}}").into_bytes()
-    }
-}
-
-impl Default for TopicConfig {
-    /// The values of a new object of RocketMQ's class.
-    fn default() -> Self {
-        let (read_queue_nums, write_queue_nums) = (16, 16);
-        Self { order: false, perm: 6, read_queue_nums, topic_sys_flag: 0, write_queue_nums }
-    }
-}
-
-impl Default for TopicQueueMappingInfo {
-    /// The values of a new object of RocketMQ's class.
-    fn default() -> Self {
-        Self {
-            bname: String::new(),
-            curr_id_map: Table::default(),
-            dirty: false,
-            epoch: 0,
-            scope: "__global__".to_owned(),
-            topic: String::new(),
-            total_queues: 0,
-        }
     }
 }
 

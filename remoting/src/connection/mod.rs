@@ -26,6 +26,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use signpost_tls::TlsPeer;
+use smart_default::SmartDefault;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
@@ -112,37 +113,29 @@ impl Reply {
 }
 
 /// The limits of one connection.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, SmartDefault, PartialEq, Eq)]
 pub struct ConnectionLimits {
     /// Limits of each frame.
     pub frame: FrameLimits,
     /// The maximum number of requests of the peer that are handled at once. Further requests are not read yet.
+    #[default(256)]
     pub max_in_flight: usize,
     /// If more bytes than this wait for the peer, nothing is answered, and reading pauses unless they are our own requests.
+    #[default(1024 * 1024)]
     pub max_unsent_bytes: usize,
     /// The maximum number of requests that we send before we have their responses. Further ones wait.
+    #[default(1024)]
     pub max_calls: usize,
     /// A connection on which nothing is read or written for this long is closed, at most an eighth of this
     /// time later. RocketMQ: 120 s.
+    #[default(Duration::from_secs(120))]
     pub idle: Duration,
     /// A connection is closed if the peer reads none of the bytes that wait for it for this long.
+    #[default(Duration::from_secs(15))]
     pub stall: Duration,
     /// A connection is closed if the peer has not ended a frame after this long.
+    #[default(Duration::from_secs(60))]
     pub frame_time: Duration,
-}
-
-impl Default for ConnectionLimits {
-    fn default() -> Self {
-        Self {
-            frame: FrameLimits::default(),
-            max_in_flight: 256,
-            max_unsent_bytes: 1024 * 1024,
-            max_calls: 1024,
-            idle: Duration::from_secs(120),
-            stall: Duration::from_secs(15),
-            frame_time: Duration::from_secs(60),
-        }
-    }
 }
 
 /// A handle of one connection. Clones stand for the same connection.

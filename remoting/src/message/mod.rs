@@ -20,6 +20,7 @@ mod tests;
 use std::net::{IpAddr, SocketAddr};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use smart_default::SmartDefault;
 
 /// Magic number of a record whose topic length takes one byte; the only one that we write.
 pub const MAGIC_V1: u32 = 0xDAA3_20A7;
@@ -36,7 +37,7 @@ pub const FIXED_BYTES: usize = 91;
 const IPV6_EXTRA_BYTES: usize = 12;
 
 /// A message as a broker stores it and a consumer receives it.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, SmartDefault, PartialEq, Eq)]
 pub struct StoredMessage {
     /// Queue of the topic.
     pub queue_id: i32,
@@ -51,10 +52,12 @@ pub struct StoredMessage {
     /// When the producer made it, in ms since 1970.
     pub born_timestamp_ms: i64,
     /// Where the producer sent it from.
+    #[default(SocketAddr::from(([0; 4], 0)))]
     pub born_host: SocketAddr,
     /// When the broker took it, in ms since 1970.
     pub store_timestamp_ms: i64,
     /// Where the broker listens.
+    #[default(SocketAddr::from(([0; 4], 0)))]
     pub store_host: SocketAddr,
     /// How often consumers have failed to process it.
     pub reconsume_times: i32,
@@ -66,29 +69,6 @@ pub struct StoredMessage {
     pub topic: String,
     /// Properties as text, see [`properties`].
     pub properties: String,
-}
-
-impl Default for StoredMessage {
-    /// An empty message, in which all numbers and addresses are 0.
-    fn default() -> Self {
-        let nowhere = SocketAddr::from(([0; 4], 0));
-        Self {
-            queue_id: 0,
-            flag: 0,
-            queue_offset: 0,
-            physical_offset: 0,
-            sys_flag: 0,
-            born_timestamp_ms: 0,
-            born_host: nowhere,
-            store_timestamp_ms: 0,
-            store_host: nowhere,
-            reconsume_times: 0,
-            prepared_transaction_offset: 0,
-            body: Bytes::new(),
-            topic: String::new(),
-            properties: String::new(),
-        }
-    }
 }
 
 /// Why bytes are not a record, or a message cannot be written as one.

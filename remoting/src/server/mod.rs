@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use signpost_tls::{AcceptedStream, PortSecurity};
+use smart_default::SmartDefault;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
@@ -29,31 +30,22 @@ const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
     .with_retries(3);
 
 /// The limits of a server.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, SmartDefault, PartialEq, Eq)]
 pub struct ServerLimits {
     /// Limits of each connection.
     pub connection: ConnectionLimits,
     /// The maximum number of connections at once. Further ones wait.
+    #[default(10_000)]
     pub max_connections: usize,
     /// The option that sets this number, for the log.
+    #[default("max_connections")]
     pub max_connections_option: &'static str,
     /// If all connections are in use, those on which nothing has arrived for this long are closed for new
     /// ones, unless they are to be [kept](crate::Connection::keep). `None` means that new ones wait until others end.
     pub silence: Option<Duration>,
     /// How long a shutdown waits for answers in flight before it cuts the connections.
+    #[default(Duration::from_secs(10))]
     pub drain: Duration,
-}
-
-impl Default for ServerLimits {
-    fn default() -> Self {
-        Self {
-            connection: ConnectionLimits::default(),
-            max_connections: 10_000,
-            max_connections_option: "max_connections",
-            silence: None,
-            drain: Duration::from_secs(10),
-        }
-    }
 }
 
 /// Accepts connections, by TCP or in a simulation.

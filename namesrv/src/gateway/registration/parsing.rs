@@ -69,7 +69,6 @@ pub(super) fn register_of(
     Ok(Register {
         key,
         protocol: Protocol::Remoting,
-        claim: None,
         address: header.broker_addr.clone(),
         ha_address: header.ha_server_addr.clone(),
         data_version: DataVersion {
@@ -81,11 +80,9 @@ pub(super) fn register_of(
         filter_servers,
         enable_acting_master: header.enable_acting_master,
         zone: header.zone_name.clone().filter(|zone| zone.len() <= NAME_BYTES_MAX),
-        base: None,
         topics: topics.into_iter().map(|(topic, config)| (topic, queues_of(&config))).collect(),
-        gone: Vec::new(),
-        takeover: false,
         mappings: mapping_infos.into_iter().map(|(of, info)| (of, mapping_of(info))).collect(),
+        ..Register::default()
     })
 }
 
