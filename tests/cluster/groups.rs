@@ -261,6 +261,8 @@ async fn a_master_that_returns_without_its_log_gets_its_role_only_by_force() {
     assert_eq!(empty.last_told(), None);
     cluster.signpost("groups elect broker-a --member 1 --force").await.ok();
     assert_eq!(empty.told_of(1).await, 3);
+    empty.call(request::CONTROLLER_REGISTER_BROKER).await;
+    assert_eq!(group(&cluster, "an answer", |_| true).await.problem, None, "the consent lasts");
 }
 
 #[tokio::test]

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use signpost_raft::machine::Index;
@@ -20,6 +21,8 @@ use crate::service::{AdmittedCaller, NameService, explain_old_leader};
 
 /// How many changes follow from one look at a group, at most. The next look makes the others.
 const CHANGES_AT_ONCE: usize = 8;
+/// A stock broker's request for a master may overtake its first heartbeat. After a refusal it would pause for 5 s.
+const FIRST_HEARTBEAT_WITHIN: Duration = Duration::from_millis(300);
 
 /// A call about one group. Sent between replicas: variants are only ever appended.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -247,6 +250,10 @@ impl LockedGroup<'_> {
 
     async fn ask_for_master(&self, id: u64) -> Result<GroupState, ServiceError> {
         let mut state = self.look().await?;
+        if state.evidence.has_lost_messages(&state.group, id) {
+            tokio::time::sleep(FIRST_HEARTBEAT_WITHIN).await;
+            state = self.look().await?;
+        }
         state.group.require_members([&id]).map_err(|why| refused(self.name, why))?;
         self.service.reconcile_group(&mut state, Some(id), self.deadline).await?;
         match state.why_no_master() {

@@ -46,9 +46,9 @@ impl GroupEvidence {
         let Some(Heard { beat, before_start: Some(before), .. }) = self.of(group, id) else {
             return false;
         };
-        let is_accepted = group.elections.last().is_some_and(|last| {
-            (last.master, last.cause) == (id, ElectionCause::Forced)
-                && before.epoch < last.master_epoch
+        let is_accepted = group.elections.iter().any(|election| {
+            (election.master, election.cause) == (id, ElectionCause::Forced)
+                && before.epoch < election.master_epoch
         });
         let others = group.members.keys().filter(|other| **other != id);
         let logs = others.filter_map(|other| self.of(group, *other));
@@ -120,7 +120,11 @@ fn best_of(all: &[Heard]) -> Option<Heard> {
     let is_open =
         |heard: &&Heard| heard.open_for.is_some() && heard.age < latest.age + heard.beat.timeout;
     let open = || all.iter().filter(is_open);
-    let up_to_date = all.iter().filter(|heard| heard.beat.progress == latest.beat.progress);
+    // A broker that starts talks to one replica, which may not have known its former process. The others have.
+    let before_start = |heard: &Heard| match heard.beat.progress == latest.beat.progress {
+        true => heard.before_start,
+        false => heard.beat.progress.max(heard.before_start).filter(|_| open().count() == 1),
+    };
     Some(Heard {
         beat: Beat {
             is_callable: all.iter().any(|heard| heard.beat.is_callable),
@@ -129,6 +133,6 @@ fn best_of(all: &[Heard]) -> Option<Heard> {
         age: latest.age,
         open_for: open().filter_map(|heard| heard.open_for).max(),
         is_stopping: latest.is_stopping || open().any(|heard| heard.is_stopping),
-        before_start: up_to_date.filter_map(|heard| heard.before_start).max(),
+        before_start: all.iter().filter_map(before_start).max(),
     })
 }

@@ -125,7 +125,8 @@ pub(super) fn why_no_master(group: &Group, evidence: &GroupEvidence) -> Option<S
             if let Some(id) = needed.find(|id| evidence.has_lost_messages(group, **id)) {
                 return Some(format!(
                     "member {id} has restarted and has not reported all of its former log, of which another member has \
-                     more. Start it with its former store, or start all members and choose the latest log with {FORCE}"
+                     more. Stop it, and start it with its former store. Or start all others, and if none is elected, choose \
+                     the latest log with {FORCE}"
                 ));
             }
             let cause = evidence.master_end(group)?.name();

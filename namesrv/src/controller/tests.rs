@@ -207,6 +207,9 @@ fn a_slave_that_returns_with_less_of_its_log_is_not_elected() {
         let elected = election(&group(), all.of("a", 60 * SECOND).collect());
         assert_eq!(elected.is_some(), is_elected, "{why}");
     }
+    let starting = Heard { beat: Beat { progress: None, ..beat(2) }, ..heard(2, 0) };
+    let reports = vec![heard(1, 10), closed(2, 10), starting];
+    assert_eq!(election(&group(), reports), None, "only another replica knows its former log");
 }
 
 #[test]
