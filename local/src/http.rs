@@ -17,6 +17,7 @@ use hyper_util::rt::TokioIo;
 use serde_json::Value;
 use signpost_client::types::{ClusterStatus, headers};
 use signpost_client::{Dial, Secret, TcpDialer};
+use smart_default::SmartDefault;
 use tokio::time::timeout;
 
 /// How long a connection may take to come up, when its request has a deadline of its own.
@@ -177,18 +178,13 @@ pub fn read_status(answer: &Answer) -> Result<ClusterStatus, String> {
 }
 
 /// Connects to replicas. By default it speaks plain text and has no token.
-#[derive(Clone)]
+#[derive(Clone, SmartDefault)]
 pub struct ReplicaDialer {
     /// TCP, TLS, or a simulated network.
+    #[default(Arc::new(TcpDialer))]
     pub dial: Arc<dyn Dial>,
     /// It is shown with all calls that have none of their own.
     pub token: Option<Secret>,
-}
-
-impl Default for ReplicaDialer {
-    fn default() -> Self {
-        Self { dial: Arc::new(TcpDialer), token: None }
-    }
 }
 
 impl ReplicaDialer {

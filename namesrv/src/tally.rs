@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use signpost_remoting::{request, response};
+use smart_default::SmartDefault;
 
 /// The request codes of name servers. The most frequent one comes first.
 const REQUESTS: [i32; 34] = [
@@ -65,17 +66,13 @@ const FIRST_BUCKET: Duration = Duration::from_micros(250);
 /// One place for each known code, and one for all others or no answer.
 type Answered = [[AtomicU64; RESPONSES.len() + 1]; REQUESTS.len() + 1];
 
-#[derive(Debug)]
+#[derive(Debug, SmartDefault)]
 #[repr(align(128))]
 struct Shard {
+    #[default(from_fn(|_| Default::default()))]
     answered: Answered,
+    #[default(from_fn(|_| Waited::default()))]
     waited: [Waited; REQUESTS.len() + 1],
-}
-
-impl Default for Shard {
-    fn default() -> Self {
-        Self { answered: from_fn(|_| Default::default()), waited: from_fn(|_| Waited::default()) }
-    }
 }
 
 #[derive(Debug, Default)]

@@ -13,6 +13,7 @@ use std::time::Duration;
 use futures_util::future::{FutureExt, Shared};
 use parking_lot::Mutex;
 use signpost_tls::TlsClient;
+use smart_default::SmartDefault;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -35,30 +36,23 @@ pub type Dialing = Pin<Box<dyn Future<Output = io::Result<(Box<dyn Stream>, Sock
 pub type Dial = Arc<dyn Fn(String) -> Dialing + Send + Sync>;
 
 /// The options of a [`Client`].
-#[derive(Clone)]
+#[derive(Clone, SmartDefault)]
 pub struct ClientOptions {
     /// Limits of each connection. The client closes idle connections before a server does, so that no
     /// request is sent while the server closes the connection.
+    #[default(ConnectionLimits { idle: Duration::from_secs(100), ..Default::default() })]
     pub connection: ConnectionLimits,
     /// The longest time for making a connection. RocketMQ: 3 s.
+    #[default(Duration::from_secs(3))]
     pub connect_timeout: Duration,
     /// Answers the requests that servers send; by default with "not supported" (3).
+    #[default(Arc::new(|_: &Connection, request: RemotingCommand| {
+        Reply::Now(RemotingCommand::not_supported(request.code))
+    }))]
     pub handler: Arc<dyn Handler>,
     /// Makes the connections.
+    #[default(Arc::new(|address| Box::pin(dial_tcp(address))))]
     pub dial: Dial,
-}
-
-impl Default for ClientOptions {
-    fn default() -> Self {
-        Self {
-            connection: ConnectionLimits { idle: Duration::from_secs(100), ..Default::default() },
-            connect_timeout: Duration::from_secs(3),
-            handler: Arc::new(|_: &Connection, request: RemotingCommand| {
-                Reply::Now(RemotingCommand::not_supported(request.code))
-            }),
-            dial: Arc::new(|address| Box::pin(dial_tcp(address))),
-        }
-    }
 }
 
 impl ClientOptions {

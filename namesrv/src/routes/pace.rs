@@ -5,6 +5,8 @@ use std::future::poll_fn;
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 
+use smart_default::SmartDefault;
+
 use super::early::EarlyTables;
 
 /// How many rows one step touches at most. A row takes 1 to 3 µs of processor time, so a step takes a few milliseconds.
@@ -13,16 +15,12 @@ const ROWS_PER_STEP: usize = 2048;
 pub(super) type ShowEarly = Box<dyn Fn(EarlyTables) + Send + Sync>;
 
 /// Counts rows and pauses after a number of them, also if many commands touch a few rows each.
+#[derive(SmartDefault)]
 pub struct Pace {
     rows: usize,
+    #[default(ROWS_PER_STEP)]
     rows_per_step: usize,
     early: Option<ShowEarly>,
-}
-
-impl Default for Pace {
-    fn default() -> Self {
-        Self::new(ROWS_PER_STEP)
-    }
 }
 
 impl Pace {

@@ -5,10 +5,11 @@ use std::fmt;
 use std::ops::Index;
 
 use serde::ser::{Serialize, Serializer};
+use smart_default::SmartDefault;
 
 /// A sorted map for tables that are read once. Its entries are in one list without gaps, while a `BTreeMap` may
 /// take twice their size, and space for eleven entries if there is one. Inserting an entry takes linear time.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, SmartDefault, PartialEq, Eq)]
 pub struct Table<K, V>(Vec<(K, V)>);
 
 impl<K: Ord, V> Table<K, V> {
@@ -127,12 +128,6 @@ fn sort<K: Ord, V>(entries: &mut [(K, V)]) {
         }
         order[to] = u32::try_from(from).expect("an index as it was");
         entries.swap(to, from);
-    }
-}
-
-impl<K, V> Default for Table<K, V> {
-    fn default() -> Self {
-        Self(Vec::new())
     }
 }
 
