@@ -250,9 +250,14 @@ async fn a_master_that_has_restarted_never_goes_on_in_its_old_epoch() {
 async fn a_master_that_returns_without_its_log_gets_its_role_only_by_force() {
     let cluster = upgraded().await;
     let servers = cluster.name_servers();
-    drop([started(1, &servers).await, started(2, &servers).await]);
-    group(&cluster, "the master is dead", |group| group.problem.is_some()).await;
+    let pair = [started(1, &servers).await, started(2, &servers).await];
+    // The leader records the logs before it answers this. Then the whole site loses power.
+    pair[0].call(request::CONTROLLER_ELECT_MASTER).await;
+    cluster.kill_all();
+    drop(pair);
+    cluster.start_all().await;
     let mut empty = GroupBroker::new(NAME, 1, &servers).await;
+    assert_eq!(empty.call(request::CONTROLLER_ELECT_MASTER).await.code, code::ELECT_MASTER_FAILED);
     let answer = empty.call(request::CONTROLLER_REGISTER_BROKER).await;
     assert_eq!((answer.code, MasterHeader::from_ext(&answer.ext).unwrap().id), (0, None));
     empty.beat(0, LONG);

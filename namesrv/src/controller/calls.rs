@@ -203,7 +203,8 @@ impl NameService {
         let view = self.reads.view_unchecked();
         let registered = || view.tables.registrations_in(&group.cluster, name);
         let epoch = registered().map(|live| live.master_epoch()).max().unwrap_or_default();
-        next_change(group, evidence, epoch, asker).or_else(|| {
+        let change = next_change(group, evidence, epoch, asker);
+        change.or_else(|| evidence.next_record(group, true)).or_else(|| {
             let has_master = registered().any(|live| group.learns_master_from(live));
             has_master.then_some(GroupChange::Adopt { master_epoch: group.master_epoch })
         })
@@ -255,6 +256,9 @@ impl LockedGroup<'_> {
             state = self.look().await?;
         }
         state.group.require_members([&id]).map_err(|why| refused(self.name, why))?;
+        if state.evidence.is_unchecked(&state.group, id) {
+            return Err(refused(self.name, GroupRefusal::NotAlive(id)));
+        }
         self.service.reconcile_group(&mut state, Some(id), self.deadline).await?;
         match state.why_no_master() {
             Some(why) => Err(refused(self.name, GroupRefusal::NoCandidate(why))),

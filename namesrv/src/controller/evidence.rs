@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::heartbeats::{Beat, Heard, length};
+use super::heartbeats::{Beat, Heard};
 use crate::liveness::evidence::Dialled;
 use crate::routes::group::{ElectionCause, Group};
 
@@ -38,23 +38,6 @@ impl GroupEvidence {
 
     pub(crate) fn is_alive(&self, group: &Group, id: u64) -> bool {
         self.of(group, id).is_some_and(Heard::is_alive)
-    }
-
-    /// Whether this member has started with less of its log than it had, and another member has more. As the master it
-    /// would make that one cut its log. A stock broker that starts is suspect until its first heartbeat.
-    pub(super) fn has_lost_messages(&self, group: &Group, id: u64) -> bool {
-        let Some(Heard { beat, before_start: Some(before), .. }) = self.of(group, id) else {
-            return false;
-        };
-        let is_accepted = group.elections.iter().any(|election| {
-            (election.master, election.cause) == (id, ElectionCause::Forced)
-                && before.epoch < election.master_epoch
-        });
-        let others = group.members.keys().filter(|other| **other != id);
-        let logs = others.filter_map(|other| self.of(group, *other));
-        let longest = logs.filter_map(|of| length(of.beat.progress.or(of.before_start))).max();
-        let needed = longest.min(Some(before.max_offset));
-        !is_accepted && beat.progress < Some(*before) && length(beat.progress) < needed
     }
 
     /// Why the present master of this group counts as dead.

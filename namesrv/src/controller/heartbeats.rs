@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use signpost_raft::machine::Index;
 
 use crate::routes::command::{BrokerName, ClusterName};
+use crate::routes::group::Progress;
 
 /// How many brokers are remembered, in all and of one name. Further ones are not heard.
 const BROKERS_MAX: usize = 50_000;
@@ -55,14 +56,6 @@ pub(crate) enum Permission {
     Judged(Option<Index>),
     /// Only if its connection was found to prove this in the tables of this index.
     AsBefore(Index),
-}
-
-/// Where a broker's log ends. A later epoch counts more than a greater length.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct Progress {
-    /// The last master epoch in which the log has grown. -1: none.
-    pub(crate) epoch: i32,
-    pub(crate) max_offset: i64,
 }
 
 /// The length of a log, if it is known.

@@ -12,6 +12,7 @@
 //! | this file | [`Controller`]: what a replica keeps for this |
 //! | `heartbeats` | what this replica has heard of brokers (pure) |
 //! | `evidence` | what all replicas have heard of a group, and whether its master is dead (pure) |
+//! | `logs` | whether a member has lost a part of its log, and what its group records for that (pure) |
 //! | `gather` | the leader asks the replicas, and has them dial |
 //! | `plan` | the next change of a group, by the evidence (pure) |
 //! | `calls` | what brokers and operators ask for |
@@ -24,6 +25,7 @@ mod calls;
 mod evidence;
 mod gather;
 mod heartbeats;
+mod logs;
 mod notices;
 mod plan;
 mod roles;
@@ -46,7 +48,7 @@ use tokio::time::Instant;
 
 pub(crate) use self::calls::{GroupCall, GroupState};
 use self::heartbeats::Heartbeats;
-pub(crate) use self::heartbeats::{Beat, Heard, Permission, Progress, RepeatedBeat};
+pub(crate) use self::heartbeats::{Beat, Heard, Permission, RepeatedBeat};
 pub(crate) use self::notices::{in_sync_body, master_header};
 use self::roles::RoleWaiters;
 pub(crate) use self::roles::roles_of;

@@ -15,26 +15,24 @@ use crate::fake_log::{Rounds, Scene, by, master, registration};
 use crate::liveness::evidence::Dialled;
 use crate::routes::RouteTables;
 use crate::routes::command::{Protocol, Register, RouteCommand, RouteOutcome};
-use crate::routes::group::{ElectionCause, Group, GroupChange, Mastership};
+use crate::routes::group::{ElectionCause, Group, GroupChange, Mastership, Progress};
 
 const SECOND: Duration = Duration::from_secs(1);
 
+fn log(max_offset: i64) -> Progress {
+    Progress { epoch: 1, max_offset }
+}
+
 fn beat(id: u64) -> Beat {
-    let progress = Some(Progress { epoch: 1, max_offset: 100 });
+    let progress = Some(log(100));
     let (cluster, address) = ("C".into(), format!("a:{id}"));
     Beat { cluster, id, address, timeout: 10 * SECOND, progress, priority: 5, is_callable: true }
 }
 
 /// On a connection that has been open for a minute.
 fn heard(id: u64, seconds_ago: u32) -> Heard {
-    let age = seconds_ago * SECOND;
-    Heard {
-        beat: beat(id),
-        age,
-        open_for: Some(60 * SECOND),
-        is_stopping: false,
-        before_start: None,
-    }
+    let (age, open_for) = (seconds_ago * SECOND, Some(60 * SECOND));
+    Heard { beat: beat(id), age, open_for, is_stopping: false, before_start: None }
 }
 
 fn closed(id: u64, seconds_ago: u32) -> Heard {
@@ -53,6 +51,14 @@ fn group() -> Group {
         Group::after(group.as_ref(), (1, "C", &change), None).expect("it fits")
     };
     changes.fold(None, after).expect("a group")
+}
+
+fn lone_leader_of_a_pair() -> Scene {
+    let scene = Scene::new();
+    scene.log.set_status(|status| status.members.truncate(1));
+    scene.log.apply(RouteCommand::SetClusterVersion(ACCESS_VERSION));
+    scene.log.add_pair(&scene.service, "a", true);
+    scene
 }
 
 fn judged(
@@ -197,7 +203,6 @@ fn a_slave_that_returns_with_less_of_its_log_is_not_elected() {
         ("a:2", &[(1, Some(50)), (1, Some(60))], 100, true, "it has followed a master since"),
         ("a:2", &[(0, Some(50))], 100, true, "it has cut its log as a slave"),
     ] {
-        let log = |max_offset| Progress { epoch: 1, max_offset };
         let mut all = Heartbeats::default();
         all.hear(9, "a", Beat { progress: Some(log(of_master)), ..beat(1) }, SECOND);
         all.hear(0, "a", Beat { address: was_at.into(), ..beat(2) }, SECOND);
@@ -210,6 +215,48 @@ fn a_slave_that_returns_with_less_of_its_log_is_not_elected() {
     let starting = Heard { beat: Beat { progress: None, ..beat(2) }, ..heard(2, 0) };
     let reports = vec![heard(1, 10), closed(2, 10), starting];
     assert_eq!(election(&group(), reports), None, "only another replica knows its former log");
+}
+
+#[test]
+fn the_recorded_logs_outlast_the_heartbeats_and_allow_what_a_slave_must_cut() {
+    let with = |id, n| Heard { beat: Beat { progress: Some(log(n)), ..beat(id) }, ..heard(id, 0) };
+    let after = |group: &Group, change| Group::after(Some(group), (2, "C", &change), None);
+    let record = |group: &Group, all: &[Heard]| {
+        GroupEvidence::new(group, all.to_vec()).next_record(group, true)
+    };
+    let first = record(&group(), &[with(1, 90), with(2, 95), with(3, 80), with(4, 0)]).unwrap();
+    let group = after(&group(), first.clone()).unwrap().unwrap();
+    assert_eq!(group.logs, [(1, log(90)), (2, log(90)), (3, log(80))].into());
+    assert_eq!(record(&group, &[heard(1, 0), heard(2, 0)]), None, "growth alone can wait");
+    for slave in [closed(2, 0), Heard { before_start: Some(log(100)), ..with(2, 95) }] {
+        let urgent = GroupChange::RecordLogs { master_epoch: 1, logs: [(2, log(100))].into() };
+        assert_eq!(record(&group, &[heard(1, 0), slave]), Some(urgent));
+    }
+    for (reports, is_elected, why) in [
+        (vec![with(2, 89)], false, "it has not copied all again"),
+        (vec![with(2, 90)], true, "it has all that it had"),
+        (vec![with(2, 0), with(3, 0), Heard { age: 10 * SECOND, ..with(1, 0) }], false, "empty"),
+    ] {
+        assert_eq!(election(&group, reports).is_some(), is_elected, "{why}");
+    }
+    for (cause, kept) in [(ElectionCause::Gone, Some(&log(80))), (ElectionCause::Forced, None)] {
+        let elect = GroupChange::Elect { id: 3, former_epoch: 1, cause };
+        let elected = after(&group, elect).unwrap().unwrap();
+        assert_eq!(elected.logs.values().max(), kept);
+        assert!(after(&elected, first.clone()).is_err(), "the record belongs to the former master");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_growing_log_is_recorded_at_first_and_then_every_five_minutes() {
+    let scene = lone_leader_of_a_pair();
+    for (length, recorded) in [(1, 1), (2, 1), (3, 3)] {
+        let (address, timeout, progress) = ("a-1:10911".into(), 600 * SECOND, Some(log(length)));
+        let beat = Beat { address, timeout, progress, is_callable: false, ..beat(1) };
+        scene.service.controller.hear(0, "a", beat);
+        sleep(110 * SECOND).await;
+        assert_eq!(scene.tables().group("a").unwrap().logs[&1], log(recorded));
+    }
 }
 
 #[test]
@@ -293,6 +340,7 @@ fn any_command(random: &mut Random, group: Option<&Group>) -> RouteCommand {
         15 => GroupChange::Elect { id, former_epoch: master_epoch, cause: ElectionCause::Forced },
         16..28 => GroupChange::SetInSync { master: id, master_epoch, in_sync_epoch, members },
         28 => GroupChange::Forget(Some([id].into())),
+        31 => GroupChange::RecordLogs { master_epoch, logs: [(id, log(100))].into() },
         29 => GroupChange::Prefer(Some(id)),
         30 if random.one_in(10) => GroupChange::Adopt { master_epoch: master_epoch + 1 },
         _ => {
@@ -358,11 +406,8 @@ fn no_sequence_of_commands_breaks_the_promises_of_a_group() {
 async fn a_leader_elects_nobody_in_a_new_term_until_it_has_caught_up() {
     // The second time, the worker sleeps through the time in which this replica does not lead.
     for follows_for in [5 * SECOND, Duration::ZERO] {
-        let scene = Scene::new();
+        let scene = lone_leader_of_a_pair();
         let master = || scene.tables().group("a").and_then(|group| group.master());
-        scene.log.set_status(|status| status.members.truncate(1));
-        scene.log.apply(RouteCommand::SetClusterVersion(ACCESS_VERSION));
-        scene.log.add_pair(&scene.service, "a", true);
         sleep(SECOND).await;
         scene.log.set_rounds(Rounds::Hold);
         scene.log.begin_term(2, 2);
@@ -401,10 +446,7 @@ async fn a_leader_that_skips_looks_still_acts_on_each_unexpected_heartbeat() {
     for (beat, epoch_and_members) in
         [(Beat { progress: later, ..slave }, (7, 2)), (beat(3), (1, 3)), (impatient, (2, 2))]
     {
-        let scene = Scene::new();
-        scene.log.set_status(|status| status.members.truncate(1));
-        scene.log.apply(RouteCommand::SetClusterVersion(ACCESS_VERSION));
-        scene.log.add_pair(&scene.service, "a", true);
+        let scene = lone_leader_of_a_pair();
         // All notices are sent by then, and the next regular look is more than 3 s away.
         sleep(5 * SECOND).await;
         scene.service.controller.hear(0, "a", Beat { is_callable: false, ..beat });

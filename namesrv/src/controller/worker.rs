@@ -14,6 +14,7 @@ use super::troubles::Troubles;
 use crate::log::{Role, Status};
 use crate::mutex::lock;
 use crate::routes::RegistrationEvent::{Began, Unregistered};
+use crate::routes::command::RouteCommand;
 use crate::routes::group::Group;
 use crate::service::NameService;
 
@@ -28,6 +29,8 @@ const SKIPPED_FOR_MAX: Duration = Duration::from_secs(10);
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
 /// The pause between two sweeps of the heartbeats.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
+/// The pause between two records of the logs of a group that is well. Each record is an entry of the Raft log.
+const RECORD_INTERVAL: Duration = Duration::from_secs(300);
 /// How long the changes of one group may take.
 const DEADLINE: Duration = Duration::from_secs(2);
 /// How many groups are changed at once.
@@ -36,7 +39,28 @@ const GROUPS_AT_ONCE: usize = 128;
 impl NameService {
     /// Keeps this replica's heartbeats, and elects masters while it leads.
     pub(crate) async fn run_controller(self: Arc<Self>) {
-        tokio::join!(self.keep_heartbeats(), self.watch_groups(), self.wake_role_waiters());
+        let leading = async { tokio::join!(self.watch_groups(), self.record_logs()) };
+        tokio::join!(self.keep_heartbeats(), leading, self.wake_role_waiters());
+    }
+
+    /// Records the logs that have grown, in case all brokers and replicas lose power together.
+    async fn record_logs(&self) {
+        loop {
+            sleep(RECORD_INTERVAL).await;
+            let mut states = self.select_groups(|_, _| true);
+            if states.is_empty() || self.log.status().role != Role::Leader {
+                continue;
+            }
+            self.gather_groups(&mut states).await;
+            let record = |GroupState { name, group, evidence, .. }| async move {
+                let Some(change) = evidence.next_record(&group, false) else { return };
+                let (caller, cluster) = (self.own_caller("controller"), group.cluster.clone());
+                let command = RouteCommand::ChangeGroup { cluster, name, change };
+                // The next round makes up for a record that fails.
+                let _ = self.proposals.write(&caller, command, Instant::now() + DEADLINE).await;
+            };
+            stream::iter(states).for_each_concurrent(GROUPS_AT_ONCE, record).await;
+        }
     }
 
     /// Keeps the clock running, and notes who stops.

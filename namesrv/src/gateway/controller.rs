@@ -25,11 +25,11 @@ use super::{Handled, Shared, done, failed};
 use crate::access::{AccessMode, Need};
 use crate::answers::Written;
 use crate::controller::{
-    Beat, GroupCall, GroupState, Permission, Progress, RepeatedBeat, in_sync_body, master_header,
+    Beat, GroupCall, GroupState, Permission, RepeatedBeat, in_sync_body, master_header,
 };
 use crate::errors::ServiceError;
 use crate::routes::command::{BrokerKey, BrokerName, ClusterName};
-use crate::routes::group::{Group, GroupRefusal, MEMBER_ID_MAX};
+use crate::routes::group::{Group, GroupRefusal, MEMBER_ID_MAX, Progress};
 use crate::service::AdmittedCaller;
 use crate::service::request::Answer;
 

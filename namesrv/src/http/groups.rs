@@ -9,10 +9,10 @@ use super::names;
 use super::problem::HttpResult;
 use super::request::{ApiRequest, BrokerPath, CallerRequest, broker_key};
 use crate::answers::{Written, milliseconds};
-use crate::controller::{Beat, GroupCall, GroupState, Progress, roles_of};
+use crate::controller::{Beat, GroupCall, GroupState, roles_of};
 use crate::errors::ServiceError;
 use crate::routes::command::BrokerKey;
-use crate::routes::group::MEMBER_ID_MAX;
+use crate::routes::group::{MEMBER_ID_MAX, Progress};
 
 /// `GET /v1/groups`: all groups, as the leader sees them.
 pub(super) async fn list(request: ApiRequest) -> HttpResult {

@@ -145,7 +145,7 @@ impl Summary {
                 }
                 DrainChange::Count { .. } => return None,
             },
-            RouteCommand::ChangeGroup { name, change, .. } => Self::of_group(name, change),
+            RouteCommand::ChangeGroup { name, change, .. } => Self::of_group(name, change)?,
             RouteCommand::By { .. } => return None,
         })
     }
@@ -178,14 +178,14 @@ impl Summary {
         summary(Action::MembersChanged, "", detail)
     }
 
-    fn of_group(name: &str, change: &GroupChange) -> Self {
+    fn of_group(name: &str, change: &GroupChange) -> Option<Self> {
         let detail = match change {
             GroupChange::Elect { id, cause, former_epoch } => {
                 let cause = cause.name();
                 let detail = format!(
                     "member {id} (cause: {cause}), after epoch {former_epoch}; it alone is in sync"
                 );
-                return summary(Action::MasterElected, name, detail);
+                return Some(summary(Action::MasterElected, name, detail));
             }
             GroupChange::ClaimId { id, .. } => format!("member {id} is new"),
             GroupChange::Join { id, address } => format!("member {id} is at {address}"),
@@ -197,8 +197,9 @@ impl Summary {
             GroupChange::Prefer(None) => "no member is preferred".to_owned(),
             GroupChange::Forget(Some(ids)) => format!("forgotten: {}", list(ids)),
             GroupChange::Forget(None) => "the group is forgotten".to_owned(),
+            GroupChange::RecordLogs { .. } => return None,
         };
-        summary(Action::GroupChanged, name, detail)
+        Some(summary(Action::GroupChanged, name, detail))
     }
 
     fn of_access(change: &AccessChange) -> Self {

@@ -45,6 +45,9 @@ pub struct Group {
     pub preferred: Option<u64>,
     /// The last ones, the oldest first.
     pub elections: Vec<Election>,
+    /// How much of the master's log each member is known to have had. No member cuts this part, so one that reports less
+    /// has lost messages.
+    pub logs: BTreeMap<u64, Progress>,
 }
 
 /// One broker of a group.
@@ -53,6 +56,14 @@ pub struct GroupMember {
     pub address: String,
     /// By which a repeated claim of the id is recognized. Empty: the broker has brought its id along.
     pub check_code: String,
+}
+
+/// Where a broker's log ends. A later epoch counts more than a greater length.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Progress {
+    /// The last master epoch in which the log has grown. -1: none.
+    pub epoch: i32,
+    pub max_offset: i64,
 }
 
 /// Who is the master, or may become the first one.
@@ -131,6 +142,8 @@ pub enum GroupChange {
     Prefer(Option<u64>),
     /// Forgets these members. `None` means the whole group.
     Forget(Option<BTreeSet<u64>>),
+    /// Raises [`Group::logs`] to what members have reported under the master of this epoch.
+    RecordLogs { master_epoch: i32, logs: BTreeMap<u64, Progress> },
 }
 
 /// Why a group was not changed.
@@ -269,6 +282,7 @@ impl Group {
             }
             GroupChange::Forget(Some(ids)) => group.forget(ids)?,
             GroupChange::Forget(None) => return Ok(None),
+            GroupChange::RecordLogs { master_epoch, logs } => group.record(*master_epoch, logs)?,
         }
         Ok(Some(group))
     }
@@ -285,6 +299,7 @@ impl Group {
             in_sync_epoch: 0,
             preferred: None,
             elections: Vec::new(),
+            logs: BTreeMap::new(),
         }
     }
 
@@ -330,6 +345,7 @@ impl Group {
         };
         self.master_epoch = master_epoch;
         self.in_sync.clear();
+        self.logs.clear();
     }
 
     fn elect(
@@ -355,6 +371,10 @@ impl Group {
         self.mastership = Mastership::Held(id);
         // The others may hold messages that the new master lacks, and must cut them off first.
         self.replace_in_sync([id].into())?;
+        match self.logs.get(&id).copied().filter(|_| cause != ElectionCause::Forced) {
+            Some(kept) => self.logs.values_mut().for_each(|log| *log = kept.min(*log)),
+            None => self.logs.clear(),
+        }
         if self.elections.len() == ELECTIONS_KEPT {
             self.elections.remove(0);
         }
@@ -388,12 +408,24 @@ impl Group {
         self.replace_in_sync(members.clone())
     }
 
+    fn record(&mut self, epoch: i32, logs: &BTreeMap<u64, Progress>) -> Result<(), GroupRefusal> {
+        if epoch != self.master_epoch {
+            return Err(GroupRefusal::MasterEpoch(self.master_epoch));
+        }
+        self.require_members(logs.keys())?;
+        for (id, log) in logs {
+            self.logs.insert(*id, *self.logs.get(id).unwrap_or(log).max(log));
+        }
+        Ok(())
+    }
+
     fn forget(&mut self, ids: &BTreeSet<u64>) -> Result<(), GroupRefusal> {
         self.require_members(ids)?;
         if let Some(master) = self.master().filter(|master| ids.contains(master)) {
             return Err(GroupRefusal::IsMaster(master));
         }
         self.members.retain(|id, _| !ids.contains(id));
+        self.logs.retain(|id, _| !ids.contains(id));
         self.preferred = self.preferred.filter(|id| !ids.contains(id));
         match self.in_sync.is_disjoint(ids) {
             true => Ok(()),
@@ -418,6 +450,7 @@ impl Group {
     /// Whether its parts fit together.
     pub(super) fn is_sound(&self) -> bool {
         self.require_members(self.in_sync.iter().chain(&self.preferred)).is_ok()
+            && self.require_members(self.logs.keys()).is_ok()
             && self.members.keys().all(|id| *id < self.next_id)
             && self.master().map_or(self.in_sync.is_empty(), |id| self.in_sync.contains(&id))
     }

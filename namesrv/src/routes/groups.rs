@@ -123,6 +123,7 @@ impl RouteTables {
             let mut group = Arc::unwrap_or_clone(group);
             group.mastership = Mastership::Unknown;
             group.in_sync.clear();
+            group.logs.clear();
             self.set_group(&name, Some(Arc::new(group)));
         }
         self.groups.len()

@@ -1,0 +1,65 @@
+//! Whether a member has lost a part of its log, and what its group records so that this can be found out later. Heartbeats
+//! are exact, but a replica forgets them when it restarts. The group's record is older, and lasts. The functions are pure.
+
+use std::collections::BTreeMap;
+
+use super::evidence::GroupEvidence;
+use super::heartbeats::{Heard, length};
+use crate::routes::group::{ElectionCause, Group, GroupChange, Progress};
+
+impl GroupEvidence {
+    /// Whether this member has less of its log than it had, and another member has more. As the master it would make that
+    /// one cut its log. A stock broker that starts is suspect until its first heartbeat.
+    pub(super) fn has_lost_messages(&self, group: &Group, id: u64) -> bool {
+        let Some(heard) = self.of(group, id) else { return false };
+        let (log, former) = (heard.beat.progress, self.former_log(group, id));
+        let others = group.members.keys().filter(|other| **other != id);
+        let lengths = others.filter_map(|other| match length(self.reported_log(group, *other)) {
+            // An empty log is more likely on a volume that is not mounted than gone.
+            Some(0) => length(group.logs.get(other).copied()).or(Some(0)),
+            reported => reported.or(length(self.former_log(group, *other))),
+        });
+        log < former && length(log) < lengths.max().min(length(former))
+    }
+
+    /// Whether this member's log cannot be checked, because no replica has heard it, as right after their restart.
+    pub(super) fn is_unchecked(&self, group: &Group, id: u64) -> bool {
+        self.of(group, id).is_none() && group.logs.contains_key(&id)
+    }
+
+    /// Records the logs that have grown. With `only_urgent` it leaves out a log that has a record, as long as its member and
+    /// the master run and lack nothing.
+    pub(super) fn next_record(&self, group: &Group, only_urgent: bool) -> Option<GroupChange> {
+        let master = group.master()?;
+        // Without a record, what a member had before its start may belong to an earlier group of this name.
+        let former = |id| group.logs.get(&id).and(self.former_log(group, id));
+        let longest = |id| self.reported_log(group, id).max(former(id));
+        let is_well = |id| {
+            self.of(group, id).is_some_and(Heard::is_running)
+                && self.reported_log(group, id) >= former(id)
+        };
+        let of_master = longest(master)?;
+        let grown = group.members.keys().filter_map(|id| {
+            // A slave will cut whatever the master does not have. Only logs of one epoch can be compared.
+            let log = longest(*id).filter(|log| log.epoch == of_master.epoch)?.min(of_master);
+            let recorded = group.logs.get(id).copied();
+            let can_wait = only_urgent && recorded.is_some() && is_well(*id) && is_well(master);
+            (log.max_offset > 0 && Some(log) > recorded && !can_wait).then_some((*id, log))
+        });
+        let (logs, master_epoch): (BTreeMap<_, _>, _) = (grown.collect(), group.master_epoch);
+        (!logs.is_empty()).then_some(GroupChange::RecordLogs { master_epoch, logs })
+    }
+
+    pub(super) fn reported_log(&self, group: &Group, id: u64) -> Option<Progress> {
+        self.of(group, id)?.beat.progress
+    }
+
+    /// What this member is known to have had, unless an operator has accepted the loss.
+    fn former_log(&self, group: &Group, id: u64) -> Option<Progress> {
+        let before_start = self.of(group, id).and_then(|heard| heard.before_start);
+        let mut forced = group.elections.iter().filter(|of| of.cause == ElectionCause::Forced);
+        before_start
+            .filter(|log| !forced.any(|of| of.master == id && log.epoch < of.master_epoch))
+            .max(group.logs.get(&id).copied())
+    }
+}
