@@ -25,7 +25,8 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(10);
 const WARNING_LOOKS: u32 = 30;
 
 /// What a process shows to others, and whom it trusts. Clones share it, and see new files at the same time.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("TlsKeys({:?})", _0.load().files)]
 pub struct TlsKeys(Arc<ArcSwap<Loaded>>);
 
 /// The files and their content.
@@ -139,12 +140,6 @@ impl TlsKeys {
 
     pub(crate) fn loaded(&self) -> Arc<Loaded> {
         self.0.load_full()
-    }
-}
-
-impl std::fmt::Debug for TlsKeys {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_tuple("TlsKeys").field(&self.0.load().files).finish()
     }
 }
 

@@ -336,7 +336,7 @@ impl LockedGroup<'_> {
         (state.group, state.index) = self.group()?;
         if let GroupChange::Elect { id, cause, .. } = change {
             let (address, epoch) = (state.group.master_address(), state.group.master_epoch);
-            let (broker, cause) = (self.name, cause.name());
+            let (broker, cause) = (self.name, cause.to_string());
             tracing::info!(broker, member = id, address, epoch, index, cause, "master elected");
             state.is_elected = true;
             self.service.controller.elections.fetch_add(1, Ordering::Relaxed);

@@ -131,7 +131,7 @@ pub(super) fn why_no_master(group: &Group, evidence: &GroupEvidence) -> Option<S
                      the latest log with {FORCE}"
                 ));
             }
-            let cause = evidence.master_end(group)?.name();
+            let cause = evidence.master_end(group)?;
             let in_sync: Vec<String> = group.in_sync.iter().map(u64::to_string).collect();
             format!(
                 "its master, member {master}, is {cause}, and no other member that is in sync is alive. Start \

@@ -16,7 +16,6 @@ use crate::backup::{Backup, Origin, Source};
 use crate::log::{Member, MemberRole, Status};
 use crate::machine::View;
 use crate::reads::Consistency;
-use crate::service::overview::role_name;
 
 /// `GET /v1/cluster`: this replica's own view.
 pub(super) async fn status(request: ApiRequest) -> HttpResult {
@@ -33,7 +32,7 @@ pub(super) fn cluster_status(status: Status, view: &View) -> types::ClusterStatu
         cluster: status.cluster.map(|cluster| cluster.to_string()),
         cluster_name: Some(status.cluster_name),
         node_id: status.node_id,
-        role: role_name(status.role).to_owned(),
+        role: status.role.to_string(),
         term: status.term,
         leader: status.leader,
         applied: view.applied,

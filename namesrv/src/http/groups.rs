@@ -68,7 +68,7 @@ fn entry(state: &GroupState) -> types::GroupEntry {
         index: election.index,
         master: election.master,
         master_epoch: election.master_epoch,
-        cause: election.cause.name().to_owned(),
+        cause: election.cause.to_string(),
     });
     types::GroupEntry {
         name: name.clone(),

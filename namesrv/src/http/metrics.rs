@@ -47,15 +47,6 @@ struct RouteMetrics {
     seconds: OnceLock<Histogram>,
 }
 
-/// One request that is being answered.
-pub(super) struct InFlight<'m>(&'m Metrics);
-
-impl Drop for InFlight<'_> {
-    fn drop(&mut self) {
-        self.0.in_flight.dec();
-    }
-}
-
 impl Metrics {
     /// Metrics of an API with these path patterns. The registry also has those of `replica`.
     pub(super) fn new(routes: Vec<&'static str>, replica: impl Collector) -> Self {
@@ -76,9 +67,10 @@ impl Metrics {
         Self { registry, routes, requests, seconds, in_flight }
     }
 
-    pub(super) fn enter(&self) -> InFlight<'_> {
+    /// Counts a request as being answered, until the guard is dropped.
+    pub(super) fn enter(&self) -> impl Drop {
         self.in_flight.inc();
-        InFlight(self)
+        scopeguard::guard(&self.in_flight, |gauge| _ = gauge.dec())
     }
 
     pub(super) fn answered(

@@ -27,21 +27,6 @@ const OVERLAP: Duration = Duration::from_millis(200);
 /// How often a port that does not answer is dialled for one request. One lost packet must not leave a broker unwatched.
 const DIALS_MAX: usize = 4;
 
-/// A request that counts as an open connection until this is dropped.
-struct OpenRequest {
-    service: Arc<NameService>,
-    id: ConnectionId,
-}
-
-impl Drop for OpenRequest {
-    fn drop(&mut self) {
-        let liveness = &self.service.liveness;
-        if liveness.connections().ended(self.id, false, None) {
-            liveness.tell_leader();
-        }
-    }
-}
-
 impl NameService {
     /// Holds the presence of this registration, which comes from `host`, until the given time or until this future is
     /// dropped. Returns whether the broker's port has accepted this replica.
@@ -58,7 +43,11 @@ impl NameService {
         let Some(host) = host else { return Ok(false) };
         let id = self.liveness.connections().next_presence();
         self.liveness.connections().arrived(id, host, key, &address, Instant::now());
-        let request = OpenRequest { service: Arc::clone(self), id };
+        let request = scopeguard::guard(Arc::clone(self), move |service| {
+            if service.liveness.connections().ended(id, false, None) {
+                service.liveness.tell_leader();
+            }
+        });
         let is_reachable = self.find_port(id, (key, epoch), &address, host).await;
         self.stop.run_until_cancelled(sleep_until(until)).await.ok_or(Unavailable::Stopping)?;
         self.spawn(async move {

@@ -181,7 +181,6 @@ impl Summary {
     fn of_group(name: &str, change: &GroupChange) -> Option<Self> {
         let detail = match change {
             GroupChange::Elect { id, cause, former_epoch } => {
-                let cause = cause.name();
                 let detail = format!(
                     "member {id} (cause: {cause}), after epoch {former_epoch}; it alone is in sync"
                 );

@@ -89,8 +89,9 @@ pub struct Election {
     pub cause: ElectionCause,
 }
 
-/// Why a master was elected.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+/// Why a master was elected. The HTTP API, logs and the history show the names of these variants.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
+#[display(rename_all = "lowercase")]
 pub enum ElectionCause {
     /// The group had none.
     First,
@@ -106,22 +107,6 @@ pub enum ElectionCause {
     Operator,
     /// An operator has accepted that messages may be lost.
     Forced,
-}
-
-impl ElectionCause {
-    /// Its name in the HTTP API, in logs and in the history.
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Self::First => "first",
-            Self::Gone => "gone",
-            Self::Stopped => "stopped",
-            Self::Silent => "silent",
-            Self::Restarted => "restarted",
-            Self::Preferred => "preferred",
-            Self::Operator => "operator",
-            Self::Forced => "forced",
-        }
-    }
 }
 
 /// A change of a group. The log stores it: variants are only ever appended.

@@ -9,7 +9,6 @@ use tokio::time::Instant;
 use super::NameService;
 use super::request::{Answer, Request};
 pub(crate) use crate::answers::ReplicaState;
-use crate::log::Role;
 
 /// How long a replica has to answer.
 const PATIENCE: Duration = Duration::from_secs(1);
@@ -24,18 +23,6 @@ pub(crate) enum NoState {
     EarlierRelease,
 }
 
-/// The name of a role in answers.
-pub(crate) fn role_name(role: Role) -> &'static str {
-    match role {
-        Role::Leader => "leader",
-        Role::Follower => "follower",
-        Role::Candidate => "candidate",
-        Role::Learner => "learner",
-        Role::Removed => "removed",
-        Role::Waiting => "waiting",
-    }
-}
-
 impl NameService {
     /// The state of this replica.
     pub(super) fn replica_state(&self) -> ReplicaState {
@@ -43,7 +30,7 @@ impl NameService {
         let mut problems = self.alarms.own_problems();
         problems.extend((!status.disk_ok).then(|| "its disk cannot be written".to_owned()));
         ReplicaState {
-            role: role_name(status.role).to_owned(),
+            role: status.role.to_string(),
             term: status.term,
             applied: view.applied,
             digest: format!("{:032x}", view.tables.digest()),

@@ -24,7 +24,8 @@ use crate::routes::command::{
 /// The operators' writes look like those of [`RouteCommand`](crate::routes::command::RouteCommand), but that enum also
 /// holds what only a leader may propose: an expiry, a difference with its base, the version of the cluster. A replica
 /// cannot ask for these, because this enum has no variant for them.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, strum::IntoStaticStr)]
+#[strum(serialize_all = "kebab-case")]
 pub(crate) enum Request {
     /// Registers a broker with its whole content. `base` must be None.
     Register(Register),
@@ -249,43 +250,9 @@ impl Request {
     /// For logs.
     pub(crate) fn name(&self) -> &'static str {
         match self {
-            Self::Register(_) => "register",
-            Self::Patch(_) => "patch",
-            Self::Heartbeat(_) => "heartbeat",
-            Self::Unregister(_) => "unregister",
-            Self::SetWritePermission { .. } => "write-permission",
-            Self::PutTopic { .. } => "put-topic",
-            Self::DeleteTopic { .. } => "delete-topic",
-            Self::PutKv { .. } => "put-kv",
-            Self::DeleteKv { .. } => "delete-kv",
-            Self::AddMember { .. } => "add-member",
-            Self::PromoteMember(_) => "promote-member",
-            Self::RemoveMember(_) => "remove-member",
-            Self::TransferLeadership(_) => "transfer-leadership",
-            Self::Alarms => "alarms",
-            Self::ReleaseAlarm(_) => "release-alarm",
-            Self::RegisterStock { .. } => "register-stock",
-            Self::RenewUnchanged(_) => "renew-unchanged",
-            Self::Left(_) => "left",
-            Self::ConnectionStates(_) => "connection-states",
-            Self::Probe(_) => "probe",
-            Self::Connected(_) => "connected",
-            Self::ChangeTopic { .. } => "change-topic",
             Self::By { request, .. } => request.name(),
-            Self::RenewWithIdentity(_) => "renew-asked",
-            Self::ChangeAccess(_) => "change-access",
-            Self::ChangeMode(_) => "change-mode",
-            Self::FinishUpgrade => "finish-upgrade",
-            Self::SupportedVersion => "supported-version",
-            Self::ReplicaAccess { .. } => "replica-access",
-            Self::SetDrain { .. } => "set-drain",
-            Self::CallableAt(..) => "callable-at",
-            Self::CallGroup { .. } => "call-group",
-            Self::Groups(_) => "groups",
-            Self::HeardOfGroups(_) => "heard-of-groups",
-            Self::DialMasters(_) => "dial-masters",
-            Self::ReplicaState => "replica-state",
-            Self::LeasesLeft(_) => "leases-left",
+            Self::SetWritePermission { .. } => "write-permission",
+            other => other.into(),
         }
     }
 }

@@ -10,8 +10,9 @@ pub use crate::peer::hello::{Member, MemberRole};
 use crate::reach::Trouble;
 use crate::types::{Peer, StoredMembership};
 
-/// What a replica does at the moment.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+/// What a replica does at the moment. The HTTP API shows the names of these variants.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, derive_more::Display)]
+#[display(rename_all = "lowercase")]
 pub enum Role {
     /// It has no data yet, and waits for the bootstrap or to be added to a cluster.
     #[default]

@@ -124,7 +124,7 @@ pub async fn serve<L: Listener>(
         let stop = Stop { drain: slot.end.clone(), close: close.clone() };
         tasks.spawn(async move {
             handler.accepted();
-            let _release = ReleaseGuard(&*handler);
+            scopeguard::defer!(handler.released());
             let mut io = AcceptedStream::new(io, security.keys().cloned());
             let mut opening = Opening::new(id, peer);
             opening.read(&mut io, &*handler, &limits.connection, &stop).await;
@@ -165,15 +165,6 @@ impl Handler for RefusePlainText {
             "access denied by Signpost: this port speaks TLS alone, and the request came in plain text; start the \
              client with TLS (Java: -Dtls.enable=true)",
         ))
-    }
-}
-
-/// Tells the handler that an accepted connection has ended, also after a panic.
-struct ReleaseGuard<'h>(&'h dyn Handler);
-
-impl Drop for ReleaseGuard<'_> {
-    fn drop(&mut self) {
-        self.0.released();
     }
 }
 

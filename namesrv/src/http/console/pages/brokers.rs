@@ -171,7 +171,7 @@ fn group_row(state: &GroupState) -> Markup {
             }
             td.whole {
                 @if let Some(election) = group.elections.last() {
-                    "epoch " (election.master_epoch) " at index " (election.index) " (" (election.cause.name()) ")"
+                    "epoch " (election.master_epoch) " at index " (election.index) " (" (election.cause) ")"
                 }
             }
         }
