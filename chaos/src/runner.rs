@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use signpost_local::{Error, lock, retry};
+use signpost_local::{Error, retry};
 use signpost_namesrv::routes::command::RouteCommand;
 use signpost_producer::{Producer, ProducerConfig};
 use signpost_raft::store::journal::read_journal;
@@ -84,9 +84,9 @@ pub async fn run(
     run.violations.extend(crashes.iter().map(|one| Violation::new("process", one)));
     read_journals(&cluster, &mut run);
     run.network = cluster.network.name().to_owned();
-    run.faults = lock(&testbed.clients.recorder.faults).clone();
-    run.evidence.lifetimes = lock(&testbed.clients.recorder.lifetimes).clone();
-    run.log_checks = lock(&testbed.log_checks).clone();
+    run.faults = testbed.clients.recorder.faults.lock().clone();
+    run.evidence.lifetimes = testbed.clients.recorder.lifetimes.lock().clone();
+    run.log_checks = testbed.log_checks.lock().clone();
     run.seen = testbed.watch.take();
     Ok(run)
 }

@@ -2,12 +2,12 @@
 //! equal digests. A leader is also asked, twice a second, whether it had to grant leases anew.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use signpost_client::types::ClusterStatus;
 use signpost_local::cluster::leader_of;
-use signpost_local::lock;
 use signpost_raft::machine::{Index, NodeId, Term};
 use tokio::time::interval;
 use tokio_util::task::AbortOnDropHandle;
@@ -68,7 +68,8 @@ impl Watch {
             ticks.tick().await;
             looking.retain(|_, look| !look.is_finished());
             let replicas = (self.clients.http)();
-            lock(&self.seen)
+            self.seen
+                .lock()
                 .note_gone(self.now(), |node| replicas.iter().all(|(id, _)| *id != node));
             for (node, address) in replicas {
                 let look = self.clone().look(node, address);
@@ -81,17 +82,17 @@ impl Watch {
         let (mut caller, at) = (self.clients.dialer.caller(), self.now());
         let status = caller.status(&address, PATIENCE).await.ok();
         let leads = status.as_ref().is_some_and(|said| said.role == "leader");
-        lock(&self.seen).note(node, at, status);
+        self.seen.lock().note(node, at, status);
         let asked = self.now();
         if leads
-            && lock(&self.seen).are_metrics_due(node, asked)
+            && self.seen.lock().are_metrics_due(node, asked)
             && let Ok(metrics) = caller.get(address, "/metrics", PATIENCE).await
             && metrics.metric("signpost_is_leader") == Some(1)
             && let Some(term) = metrics.metric("signpost_raft_term")
             && let Some(rounds_missed) = metrics.metric("signpost_rounds_missed_total")
         {
             let led = Leadership { node, term, rounds_missed, from: self.now(), until: asked };
-            lock(&self.seen).note_leader(led);
+            self.seen.lock().note_leader(led);
         }
     }
 
@@ -105,14 +106,14 @@ impl Watch {
     pub(crate) fn statuses(&self) -> BTreeMap<NodeId, Option<ClusterStatus>> {
         let now = self.now();
         let fresh = |at: Duration| now.saturating_sub(at) < FRESH;
-        let seen = lock(&self.seen);
+        let seen = self.seen.lock();
         let latest = seen.latest.iter();
         latest.map(|(id, (at, said))| (*id, said.clone().filter(|_| fresh(*at)))).collect()
     }
 
     /// All that was seen, when nobody looks any more; roles are in the order of time.
     pub(crate) fn take(&self) -> Seen {
-        let mut seen = std::mem::take(&mut *lock(&self.seen));
+        let mut seen = std::mem::take(&mut *self.seen.lock());
         seen.role_changes.sort_by_key(|change| change.at);
         seen
     }

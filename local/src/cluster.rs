@@ -8,20 +8,21 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use parking_lot::Mutex;
 use signpost_client::types::ClusterStatus;
 use signpost_client::{Client, Options, ReadMode};
 use tokio::sync::Mutex as AsyncMutex;
 use tokio::time::{Instant, sleep};
 
+use crate::Error;
 use crate::http::{Answer, Caller, read_status};
 use crate::log::{LogOutput, tail};
 use crate::plan::{CommandOptions, Membership, ProcessName, ReplicaPlan, arguments, options};
 use crate::process::{Process, describe_exit, signpost};
-use crate::{Error, lock};
 
 /// How long a replica or broker may take to come up.
 pub const START_TIMEOUT: Duration = Duration::from_secs(30);
@@ -60,25 +61,25 @@ impl LocalCluster {
 
     /// Adds a replica, or changes how one is started from its next start on.
     pub fn plan_replica(&self, id: u64, plan: ReplicaPlan) {
-        lock(&self.replicas).insert(id, plan);
+        self.replicas.lock().insert(id, plan);
     }
 
     /// How a replica is started.
     #[must_use]
     pub fn plan(&self, id: u64) -> Option<ReplicaPlan> {
-        lock(&self.replicas).get(&id).cloned()
+        self.replicas.lock().get(&id).cloned()
     }
 
     /// Kills a replica and forgets it.
     pub async fn discard(&self, id: u64) {
         self.kill(id).await;
-        lock(&self.replicas).remove(&id);
+        self.replicas.lock().remove(&id);
     }
 
     /// All replicas, running or not.
     #[must_use]
     pub fn ids(&self) -> Vec<u64> {
-        lock(&self.replicas).keys().copied().collect()
+        self.replicas.lock().keys().copied().collect()
     }
 
     /// The data directory of a process.
@@ -96,7 +97,7 @@ impl LocalCluster {
     /// All replicas, as `--namesrv` takes them.
     #[must_use]
     pub fn namesrv(&self) -> String {
-        let replicas = lock(&self.replicas);
+        let replicas = self.replicas.lock();
         let urls = replicas.values().map(|replica| format!("http://{}", replica.http));
         urls.collect::<Vec<_>>().join(",")
     }
@@ -127,7 +128,7 @@ impl LocalCluster {
             Membership::Joining => other == id,
             Membership::Joined => false,
         };
-        let replicas = lock(&self.replicas);
+        let replicas = self.replicas.lock();
         let peers = replicas.iter().filter(|(other, plan)| is_named(**other, plan));
         let peers: Vec<String> = peers.map(|(id, plan)| format!("{id}={}", plan.peer)).collect();
         let mut own = options([
@@ -173,7 +174,7 @@ impl LocalCluster {
 
     fn start(&self, name: ProcessName, command: Command, output: LogOutput) -> io::Result<()> {
         let log = self.log_path(name.clone());
-        if let Entry::Vacant(vacant) = lock(&self.processes).entry(name) {
+        if let Entry::Vacant(vacant) = self.processes.lock().entry(name) {
             let process = Process::start_with_output(&vacant.key().0, command, &log, output)?;
             vacant.insert(process);
         }
@@ -197,17 +198,17 @@ impl LocalCluster {
         process: impl Into<ProcessName>,
         look: impl FnOnce(&mut Process) -> T,
     ) -> Option<T> {
-        lock(&self.processes).get_mut(&process.into()).map(look)
+        self.processes.lock().get_mut(&process.into()).map(look)
     }
 
     /// Hands out a process. The cluster knows nothing of it from then on.
     pub fn take(&self, process: impl Into<ProcessName>) -> Option<Process> {
-        lock(&self.processes).remove(&process.into())
+        self.processes.lock().remove(&process.into())
     }
 
     /// Puts back a process that was taken.
     pub fn put_back(&self, process: Process) {
-        lock(&self.processes).insert(process.name().into(), process);
+        self.processes.lock().insert(process.name().into(), process);
     }
 
     /// The process id, if the process was started and neither killed nor stopped since.
@@ -315,7 +316,7 @@ impl LocalCluster {
 
     async fn get(&self, id: u64, path: &str) -> Result<Answer, String> {
         let replica = self.plan(id).ok_or_else(|| format!("there is no replica {id}"))?;
-        let caller = Arc::clone(lock(&self.callers).entry(id).or_default());
+        let caller = Arc::clone(self.callers.lock().entry(id).or_default());
         let mut caller = caller.lock().await;
         caller.get(replica.http, path, STATUS_TIMEOUT).await
     }

@@ -17,7 +17,6 @@ pub mod ports;
 pub mod process;
 pub mod usage;
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
@@ -39,11 +38,6 @@ impl From<std::io::Error> for Error {
     fn from(error: std::io::Error) -> Error {
         Error::new(error)
     }
-}
-
-/// Locks `mutex`, also when a task that held it has panicked.
-pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Makes attempts, with a pause between them, until one succeeds or time is up. Returns what came of the last one.

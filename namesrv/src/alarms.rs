@@ -1,14 +1,13 @@
 //! Alarms tell an operator what is wrong, until it has passed or the operator has confirmed it.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 
+use parking_lot::Mutex;
 use signpost_raft::machine::NodeId;
 use tokio::time::Instant;
 
 use crate::answers::{Alarm, milliseconds};
 use crate::log::Trouble;
-use crate::mutex::lock;
 
 /// Very many brokers are missing, and the mass-expiry brake holds or has held.
 pub(crate) const MASS_EXPIRY: &str = "mass-expiry";
@@ -51,14 +50,14 @@ pub(crate) struct Alarms {
 impl Alarms {
     /// Raises an alarm, or changes its detail. `true` means that it was not raised before.
     pub(crate) fn raise(&self, kind: &'static str, detail: String) -> bool {
-        let mut raised = lock(&self.raised);
+        let mut raised = self.raised.lock();
         let since = raised.get(kind).map_or_else(Instant::now, |(since, _)| *since);
         raised.insert(kind, (since, detail)).is_none()
     }
 
     /// Ends an alarm. `false` means that it was not raised.
     pub(crate) fn clear(&self, kind: &str) -> bool {
-        lock(&self.raised).remove(kind).is_some()
+        self.raised.lock().remove(kind).is_some()
     }
 
     /// Ends the alarms that an operator releases. Only the leader takes that call, so on a former leader they would stand
@@ -84,19 +83,19 @@ impl Alarms {
 
     /// Whether an alarm of this kind is raised.
     pub(crate) fn stands(&self, kind: &str) -> bool {
-        lock(&self.raised).contains_key(kind)
+        self.raised.lock().contains_key(kind)
     }
 
     /// What is wrong with this replica alone. Operators are shown the leader's alarms, and would not see it there.
     pub(crate) fn own_problems(&self) -> Vec<String> {
-        let raised = lock(&self.raised);
+        let raised = self.raised.lock();
         let detail = |kind: &str| raised.get(kind).map(|(_, detail)| detail.clone());
         [CERTIFICATE_ENDS, SECRETS_KEY].into_iter().filter_map(detail).collect()
     }
 
     /// All alarms, sorted by kind.
     pub(crate) fn list(&self, node_id: NodeId) -> Vec<Alarm> {
-        let raised = lock(&self.raised);
+        let raised = self.raised.lock();
         let alarm = |(kind, (since, detail)): (&&str, &(Instant, String))| Alarm {
             kind: (*kind).to_owned(),
             detail: detail.clone(),

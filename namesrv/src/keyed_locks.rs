@@ -1,14 +1,14 @@
 //! Locks by key: work on one broker or topic is done one after the other, and work on different ones at once.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard, OwnedSemaphorePermit};
 use tokio::time::{Instant, timeout_at};
 
 use crate::concurrency_limit::ConcurrencyLimit;
 use crate::errors::{ServiceError, Unavailable};
-use crate::mutex::lock;
 
 /// A lock for each key that is being worked on. Their number is bounded.
 #[derive(Debug)]
@@ -41,7 +41,7 @@ impl<K: Ord + Clone> KeyedLocks<K> {
         let permit = self.places.acquire()?;
         // The guard is made first, so that it outlives the clone if the wait is cancelled, and can remove the lock.
         let mut guard = KeyGuard { locks: self, key, held: None, _permit: permit };
-        let mutex = Arc::clone(lock(&self.by_key).entry(key.clone()).or_default());
+        let mutex = Arc::clone(self.by_key.lock().entry(key.clone()).or_default());
         let held = timeout_at(deadline, mutex.lock_owned()).await;
         guard.held = Some(held.map_err(|_| Unavailable::Contended)?);
         Ok(guard)
@@ -51,7 +51,7 @@ impl<K: Ord + Clone> KeyedLocks<K> {
 impl<K: Ord> Drop for KeyGuard<'_, K> {
     fn drop(&mut self) {
         self.held = None;
-        let mut by_key = lock(&self.locks.by_key);
+        let mut by_key = self.locks.by_key.lock();
         if by_key.get(self.key).is_some_and(|mutex| Arc::strong_count(mutex) == 1) {
             by_key.remove(self.key);
         }
@@ -80,7 +80,7 @@ mod tests {
         let mut cancelled = Box::pin(locks.lock(&"a", soon()));
         assert!(timeout_at(Instant::now(), &mut cancelled).await.is_err());
         drop((again, other, cancelled));
-        assert!(lock(&locks.by_key).is_empty());
+        assert!(locks.by_key.lock().is_empty());
     }
 
     #[tokio::test(start_paused = true)]

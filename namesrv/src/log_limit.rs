@@ -1,11 +1,9 @@
 //! Limits how often a kind of log line is written that any client can cause.
 
-use std::sync::Mutex;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
-
-use crate::mutex::lock;
 
 /// Allows one line in so many seconds. It holds the time of the last line.
 #[derive(Debug, Default)]
@@ -14,7 +12,7 @@ pub(crate) struct LogLimit<const SECONDS: u64 = 1>(Mutex<Option<Instant>>);
 impl<const SECONDS: u64> LogLimit<SECONDS> {
     /// Whether a line may be written now. If so, it counts as written.
     pub(crate) fn allows(&self) -> bool {
-        let (mut last, now) = (lock(&self.0), Instant::now());
+        let (mut last, now) = (self.0.lock(), Instant::now());
         let is_allowed = last.is_none_or(|last| now >= last + Duration::from_secs(SECONDS));
         if is_allowed {
             *last = Some(now);

@@ -4,13 +4,12 @@
 //! connection alone proves nothing. [`failover`](crate::failover) finds out more.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
-use crate::lock;
 use crate::peer::version::ProcessId;
 use crate::types::Vote;
 
@@ -55,14 +54,14 @@ impl LeaderContact {
 
     /// Notes a new connection of this process, over which a leader may be heard.
     pub(crate) fn connected(&self, process: Option<ProcessId>) -> LeaderConnection<'_> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.last_number += 1;
         LeaderConnection { contact: self, number: state.last_number, process }
     }
 
     /// How long ago a leader was heard, or `None` if this process has never heard one.
     pub(crate) fn silence(&self) -> Option<Duration> {
-        lock(&self.state).heard_at.map(|at| at.elapsed())
+        self.state.lock().heard_at.map(|at| at.elapsed())
     }
 
     /// Waits until a leader is heard after a silence.
@@ -93,7 +92,7 @@ impl LeaderConnection<'_> {
     /// Notes that entries or a heartbeat of the leader with this vote were accepted.
     pub(crate) fn heard(&self, vote: Vote) {
         let LeaderContact { lost, heard_again, silence_max, .. } = self.contact;
-        let mut state = lock(&self.contact.state);
+        let mut state = self.contact.state.lock();
         let now = Instant::now();
         if state.heard_at.replace(now).is_none_or(|before| now - before >= *silence_max) {
             heard_again.notify_one();
@@ -105,7 +104,7 @@ impl LeaderConnection<'_> {
 
 impl Drop for LeaderConnection<'_> {
     fn drop(&mut self) {
-        let mut state = lock(&self.contact.state);
+        let mut state = self.contact.state.lock();
         let Some(vote) = state.leaders.remove(&self.number) else { return };
         // A leader with an older vote was deposed, so its end does not matter.
         if state.leaders.values().any(|other| *other >= vote) {

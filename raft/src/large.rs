@@ -2,13 +2,12 @@
 //! answers no heartbeat while it syncs. For that time a silence of the followers does not mean that
 //! the quorum is lost.
 
-use std::sync::Mutex;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::blocking::LARGE_BYTES;
-use crate::lock;
 
 /// Network and disk may be this slow.
 const BYTES_PER_SECOND: f64 = 4.0 * 1024.0 * 1024.0;
@@ -29,14 +28,14 @@ impl LargeEntries {
     /// Records that sending or syncing this many bytes begins now. Sizes below [`LARGE_BYTES`] are ignored.
     pub(crate) fn note(&self, bytes: usize) {
         if bytes >= LARGE_BYTES {
-            let mut until = lock(&self.0);
+            let mut until = self.0.lock();
             *until = (*until).max(Some(Instant::now() + MARGIN + time_for(bytes)));
         }
     }
 
     /// Whether the sending or syncing of a large entry may still be in progress.
     pub(crate) fn are_in_flight(&self) -> bool {
-        lock(&self.0).is_some_and(|until| Instant::now() < until)
+        self.0.lock().is_some_and(|until| Instant::now() < until)
     }
 }
 

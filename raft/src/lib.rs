@@ -57,11 +57,3 @@ mod shared;
 pub mod status;
 pub mod store;
 mod types;
-
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
-/// Locks `mutex` and ignores poisoning. The small states of this crate cannot be left half changed by a panic. A disk's
-/// state can, but its callers treat a panic as a disk failure and do not use the disk again.
-fn lock<T: ?Sized>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}

@@ -5,13 +5,12 @@ pub(crate) mod ping;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use itertools::Itertools as _;
+use parking_lot::Mutex;
 
 use crate::config::answer_timeout;
-use crate::lock;
 use crate::machine::NodeId;
 
 /// The quickest of so many answers counts, because a busy machine delays some answers and a slow network all.
@@ -26,7 +25,7 @@ pub(crate) struct Reachability(Mutex<BTreeMap<NodeId, VecDeque<Option<Duration>>
 
 impl Reachability {
     fn note(&self, answers: Vec<(NodeId, Option<Duration>)>) {
-        let mut samples = lock(&self.0);
+        let mut samples = self.0.lock();
         samples.retain(|id, _| answers.iter().any(|(asked, _)| asked == id));
         for (id, answer) in answers {
             let of_member = samples.entry(id).or_default();
@@ -37,7 +36,7 @@ impl Reachability {
 
     /// Whether a member answered the last ping.
     fn answers(&self, id: NodeId) -> bool {
-        lock(&self.0).get(&id).is_some_and(|of_member| matches!(of_member.front(), Some(Some(_))))
+        self.0.lock().get(&id).is_some_and(|of_member| matches!(of_member.front(), Some(Some(_))))
     }
 
     /// How long an answer of each member takes, or `None` if it did not answer the last ping. Members that have not been
@@ -46,7 +45,7 @@ impl Reachability {
         let quickest = |of_member: &VecDeque<Option<Duration>>| {
             of_member.front()?.and_then(|_| of_member.iter().flatten().min().copied())
         };
-        lock(&self.0).iter().map(|(id, of_member)| (*id, quickest(of_member))).collect()
+        self.0.lock().iter().map(|(id, of_member)| (*id, quickest(of_member))).collect()
     }
 }
 

@@ -24,7 +24,6 @@ use signpost_chaos::verdict::Verdict;
 use signpost_chaos::watch::Watch;
 use signpost_chaos::{messages, report, runner};
 use signpost_local::http::ReplicaDialer;
-use signpost_local::lock;
 use tokio::sync::oneshot;
 use tokio::time::interval;
 use tokio_util::sync::CancellationToken;
@@ -162,7 +161,7 @@ async fn show(seen: oneshot::Receiver<Watch>, duration: Duration) {
     let mut ticks = interval(LOOK_INTERVAL);
     loop {
         ticks.tick().await;
-        let faults = lock(&live.clients.recorder.faults).clone();
+        let faults = live.clients.recorder.faults.lock().clone();
         let going_on =
             faults.iter().filter(|one| one.ended.is_none()).map(|one| one.kind).join(", ");
         let leader = live.leader().map_or("no leader".to_owned(), |(_, id)| format!("{id} leads"));

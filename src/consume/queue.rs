@@ -5,14 +5,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use chrono::Utc;
 use futures_util::future::join_all;
+use parking_lot::Mutex;
 use signpost_client::types::Route;
 use signpost_client::{Client as Names, ReadMode};
-use signpost_local::lock;
 use signpost_remoting::body::heartbeat::{SUBSCRIBE_ALL, TAG};
 use signpost_remoting::broker::OffsetResponseHeader;
 use signpost_remoting::message::{StoredMessage, properties};
@@ -139,7 +139,7 @@ impl QueueReader {
             for queue in queues.drain(..) {
                 let master = Arc::clone(masters.entry(queue.broker.clone()).or_default());
                 if queue.address.is_some() {
-                    lock(&master).address.clone_from(&queue.address);
+                    master.lock().address.clone_from(&queue.address);
                 }
                 if known.insert((queue.broker.clone(), queue.id)) {
                     reading.spawn(self.clone().follow_queue(queue, master, begin));
@@ -158,9 +158,9 @@ impl QueueReader {
     async fn follow_queue(self, mut queue: Queue, master: Arc<Mutex<Master>>, begin: Place) {
         let (mut offset, mut has_failed) = (None, false);
         let oldest_ms = if let Place::Time(ms) = begin { ms } else { i64::MIN };
-        let swap_silent = |is_silent| std::mem::replace(&mut lock(&master).is_silent, is_silent);
+        let swap_silent = |is_silent| std::mem::replace(&mut master.lock().is_silent, is_silent);
         while !self.messages.is_closed() {
-            queue.address.clone_from(&lock(&master).address);
+            queue.address.clone_from(&master.lock().address);
             let pulled = match offset {
                 Some(offset) => self.pull(&queue, offset, HOLD).await,
                 None => self.offset(&queue, begin).await.map(|next| (Vec::new(), next)),

@@ -1,9 +1,10 @@
 //! Reads from a broker with one queue, on RocketMQ's wire.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use parking_lot::Mutex;
 use signpost_client::Options;
 use signpost_remoting::message::StoredMessage;
 use signpost_remoting::pull::{PullHeader, PullResponse, sys_flag};
@@ -11,7 +12,6 @@ use signpost_remoting::{
     Client, ClientOptions, Connection, ExtFields, Handler, RemotingCommand, Reply, ServerLimits,
     request, response, serve,
 };
-use signpost_testkit::lock;
 use signpost_testkit::wait::{PATIENCE, until};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
@@ -59,7 +59,7 @@ fn pull(tags: &[&str], header: &PullHeader) -> RemotingCommand {
 
 impl Handler for Broker {
     fn request(&self, _: &Connection, request: RemotingCommand) -> Reply {
-        let (tags, ext) = (lock(&self.0), &request.ext);
+        let (tags, ext) = (self.0.lock(), &request.ext);
         let offset =
             |at| RemotingCommand::response(0).with_ext(ExtFields::new().with("offset", at));
         Reply::Now(match request.code {
@@ -131,12 +131,12 @@ async fn what_arrives_is_shown_once_over_a_broker_s_restart() {
         message.expect("it goes on").queue_offset
     };
     assert_eq!(next().await, 5);
-    lock(&broker.0).push("B");
+    broker.0.lock().push("B");
     assert_eq!(next().await, 6);
 
     drop(stop);
     until("its port closes", async || TcpStream::connect(&address).await.err().ok_or("open")).await;
-    lock(&broker.0).extend(["C", "D"]);
+    broker.0.lock().extend(["C", "D"]);
     let (_, _stop) = serve_at(&address, &broker).await;
     assert_eq!([next().await, next().await], [7, 8]);
     following.abort();

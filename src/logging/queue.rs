@@ -6,11 +6,11 @@
 
 use std::collections::VecDeque;
 use std::io::{self, Write};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use std::{mem, thread};
 
-use signpost_local::lock;
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 /// Bytes of lines that wait at most. Beyond it lines are lost until half of it is free again, so that
 /// a reader who is always too slow gets stretches of the log and not every other line.
@@ -59,18 +59,18 @@ impl LogQueue {
 
     /// Puts a line in that says why something has ended: there is as much room again for those.
     pub(super) fn put_urgent(&self, line: Vec<u8>) {
-        self.put_within(lock(&self.state), line, 2 * WAITING_BYTES_MAX);
+        self.put_within(self.state.lock(), line, 2 * WAITING_BYTES_MAX);
     }
 
     /// Waits until all that was put in has been written or given up, at most for so long.
     pub(super) fn flush(&self, patience: Duration) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         self.tell_overflow(&mut state);
         let put = state.put;
         self.changed.notify_all();
         let waiting = |state: &mut State| state.done < put;
         // Whether it was in time makes no difference: there is nothing else to be done.
-        drop(self.changed.wait_timeout_while(state, patience, waiting));
+        self.changed.wait_while_for(&mut state, waiting, patience);
     }
 
     /// Puts a line in, or counts it as lost if more than `room` bytes would wait then.
@@ -113,7 +113,7 @@ impl LogQueue {
             } else if let Err(error) = write_line(&mut log, line.text, &mut cut) {
                 (lost, why) = (line.counts, error.to_string());
             }
-            lock(&self.state).done += 1;
+            self.state.lock().done += 1;
             self.changed.notify_all();
         }
     }
@@ -122,8 +122,8 @@ impl LogQueue {
     fn next(&self, loss_to_tell: bool) -> Option<Line> {
         let is_empty = |state: &mut State| state.lines.is_empty() && state.overflowed == 0;
         let patience = if loss_to_tell { RETRY_INTERVAL } else { Duration::MAX };
-        let waited = self.changed.wait_timeout_while(lock(&self.state), patience, is_empty);
-        let (mut state, _) = waited.unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
+        self.changed.wait_while_for(&mut state, is_empty, patience);
         if state.lines.is_empty() {
             self.tell_overflow(&mut state);
         }
@@ -143,7 +143,7 @@ impl State {
 
 impl Write for &LogQueue {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        let (text, state) = (line.to_vec(), lock(&self.state));
+        let (text, state) = (line.to_vec(), self.state.lock());
         let room = if state.overflowed == 0 { WAITING_BYTES_MAX } else { WAITING_BYTES_MAX / 2 };
         self.put_within(state, text, room);
         Ok(line.len())

@@ -12,13 +12,13 @@ mod tally;
 
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use clap::{Args, ValueEnum};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
-use signpost_local::lock;
+use parking_lot::Mutex;
 use signpost_options::{parse_bytes, parse_duration};
 use signpost_producer::{
     Codec, Compression, FaultAvoidance, Hooks, Message, Producer, ProducerConfig, RpcHook,
@@ -270,7 +270,7 @@ pub(crate) async fn run(options: &ProduceArgs, format: Format) -> Result<u8, Fai
             format!("stopped after {read} messages were read: the rest of the input is not sent");
         input = input.and(Err(io::Error::other(text)));
     }
-    let mut report = lock(&job.tally);
+    let mut report = job.tally.lock();
     report.finish(count.or(stopped_at.map(|(read, _)| read)), elapsed);
     output::answer(format, &*report, || report.to_string())?;
     // That the input was bad or cut short does not make known what became of the messages before.
@@ -316,26 +316,26 @@ impl Job {
         let Self { how, producer, .. } = &**self;
         match (how, messages) {
             (How::Batch(_), _) => match producer.send_batch(messages).await {
-                Ok(sent) => lock(&self.tally).sent(&sent, begun.elapsed()),
-                Err(error) => lock(&self.tally).failed(&error, messages.len() as u64),
+                Ok(sent) => self.tally.lock().sent(&sent, begun.elapsed()),
+                Err(error) => self.tally.lock().failed(&error, messages.len() as u64),
             },
             (How::Sync, [message]) => {
                 let outcome = producer.send(message).await;
-                lock(&self.tally).count(&outcome, begun.elapsed());
+                self.tally.lock().count(&outcome, begun.elapsed());
             }
             (How::Async, [message]) => match producer.send_async(message).await {
                 Ok(pending) => {
                     let job = Arc::clone(self);
                     self.pending.spawn(async move {
                         let outcome = pending.await;
-                        lock(&job.tally).count(&outcome, begun.elapsed());
+                        job.tally.lock().count(&outcome, begun.elapsed());
                     });
                 }
-                Err(error) => lock(&self.tally).failed(&error, 1),
+                Err(error) => self.tally.lock().failed(&error, 1),
             },
             (How::OneWay, [message]) => match producer.send_oneway(message).await {
-                Ok(()) => lock(&self.tally).handed_over(),
-                Err(error) => lock(&self.tally).failed(&error, 1),
+                Ok(()) => self.tally.lock().handed_over(),
+                Err(error) => self.tally.lock().failed(&error, 1),
             },
             _ => unreachable!("one message at a time, but for batches"),
         }
@@ -363,9 +363,9 @@ async fn work_in_order(job: Arc<Job>, config: ProducerConfig) -> io::Result<()> 
             let ended = sender.send(request).await;
             job.progress.inc(request.len() as u64);
             match ended {
-                Ok(sent) => lock(&job.tally).sent(&sent, begun.elapsed()),
+                Ok(sent) => job.tally.lock().sent(&sent, begun.elapsed()),
                 Err(error) => {
-                    let mut tally = lock(&job.tally);
+                    let mut tally = job.tally.lock();
                     tally.failed(&error, request.len() as u64);
                     tally.broke_off = true;
                     return Ok(());

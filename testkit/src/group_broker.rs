@@ -1,10 +1,11 @@
 //! Brokers that speak to a controller as stock ones do, and store nothing.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use signpost_remoting::body::{DataVersion, RegisterBody};
 use signpost_remoting::controller::{InSyncSet, MasterHeader};
 use signpost_remoting::namesrv::RegisterBrokerHeader;
@@ -12,7 +13,6 @@ use signpost_remoting::{Client, ClientOptions, RemotingCommand, Reply, request, 
 use tokio::task::JoinSet;
 use tokio_util::sync::DropGuard;
 
-use crate::lock;
 use crate::requests::{answer_with, command};
 use crate::wait::{PATIENCE, until};
 
@@ -53,7 +53,7 @@ impl Notices {
         if self.are_refused.load(Ordering::Relaxed) {
             return Reply::later(async { RemotingCommand::response(response::NO_PERMISSION) });
         }
-        *lock(&self.master) = Some(MasterHeader::from_ext(&notice.ext).expect("a master"));
+        *self.master.lock() = Some(MasterHeader::from_ext(&notice.ext).expect("a master"));
         if notice.is_oneway() {
             return Reply::Nothing;
         }
@@ -224,7 +224,7 @@ impl GroupBroker {
 
     /// The master that it was last told of.
     pub fn last_told(&self) -> Option<MasterHeader> {
-        lock(&self.notices.master).clone()
+        self.notices.master.lock().clone()
     }
 
     /// Waits until it was told that this member is the master, and returns the master epoch.

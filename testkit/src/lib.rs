@@ -37,13 +37,6 @@ pub mod requests;
 pub mod small_disk;
 pub mod wait;
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
-/// Locks `mutex`, also when a test that held it has panicked.
-pub fn lock<T: ?Sized>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 /// The bytes with these hexadecimal digits. White space between the digits is ignored.
 pub fn hex(text: &str) -> bytes::BytesMut {
     hex::decode(text.replace(char::is_whitespace, "")).expect("digits").into_iter().collect()

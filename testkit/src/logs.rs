@@ -1,11 +1,10 @@
 //! What a test's own thread logs.
 
 use std::io::{self, Write};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 
+use parking_lot::Mutex;
 use tracing::subscriber::DefaultGuard;
-
-use crate::lock;
 
 #[derive(Debug, Clone, Default)]
 pub struct Log(Arc<Mutex<Vec<u8>>>);
@@ -13,14 +12,14 @@ pub struct Log(Arc<Mutex<Vec<u8>>>);
 impl Log {
     /// The lines with this in them.
     pub fn lines(&self, part: &str) -> Vec<String> {
-        let log = String::from_utf8(lock(&self.0).clone()).expect("text");
+        let log = String::from_utf8(self.0.lock().clone()).expect("text");
         log.lines().filter(|line| line.contains(part)).map(str::to_owned).collect()
     }
 }
 
 impl Write for Log {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        lock(&self.0).write(bytes)
+        self.0.lock().write(bytes)
     }
 
     fn flush(&mut self) -> io::Result<()> {

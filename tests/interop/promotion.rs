@@ -4,10 +4,10 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use serde_json::Value;
-use signpost_testkit::lock;
 use signpost_testkit::wait::until_true;
 use tokio::task::JoinSet;
 
@@ -47,7 +47,7 @@ async fn a_promoted_slave_takes_the_masters_place_at_one_index() {
 
     assert!(readers.try_join_next().is_none(), "a reader has failed");
     readers.shutdown().await;
-    let states = lock(&states);
+    let states = states.lock();
     eprintln!("what the replicas showed, by index: {states:?}");
     let mut masters = Vec::from_iter(states.values().map(|ids| ids.get(&0).cloned()));
     masters.dedup();
@@ -76,7 +76,7 @@ async fn read(replica: SocketAddr, states: Arc<Mutex<States>>) {
         let seen = http::get(replica, &path).await.expect("a replica that nobody harms");
         let (modified, index) = seen.modified().zip(seen.index()).expect("it says so");
         let shown = if seen.status == 200 { addresses(&seen.json()) } else { BTreeMap::new() };
-        let known = lock(&states).entry(modified).or_insert_with(|| shown.clone()).clone();
+        let known = states.lock().entry(modified).or_insert_with(|| shown.clone()).clone();
         assert_eq!(known, shown, "{replica} at index {modified}");
         path = format!("{local}&index={}&wait=5s", index.max(modified));
     }

@@ -2,14 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
+use parking_lot::Mutex;
 use signpost_remoting::body::TopicRouteData;
 use signpost_remoting::{Client, response};
+use signpost_testkit::requests;
 use signpost_testkit::wait::until_within;
-use signpost_testkit::{lock, requests};
 use tokio::time::sleep;
 
 use crate::support::calls::{ask, client, refusal};
@@ -82,7 +83,7 @@ impl Watch {
             let answer = route(&client, server, topic).await;
             if let Ok((shown, _)) = &answer {
                 assert!(shown.is_superset(&expected), "{server} lacks a live broker: {shown:?}");
-                *lock(&answers).entry(server).or_default() += 1;
+                *answers.lock().entry(server).or_default() += 1;
             }
             sleep(LOOK_INTERVAL).await;
             answer.err()
@@ -92,13 +93,13 @@ impl Watch {
 
     /// How often this name server has answered so far.
     pub(crate) fn answers_of(&self, server: SocketAddr) -> u64 {
-        lock(&self.answers)[&server]
+        self.answers.lock()[&server]
     }
 
     /// Ends it. It panics if an answer has lacked a broker, or a name server has never answered.
     pub(crate) async fn stop(self) {
         let failed: Vec<String> = self.load.stop().await.into_iter().flatten().collect();
-        let (answers, reasons) = (lock(&self.answers), BTreeSet::from_iter(&failed));
+        let (answers, reasons) = (self.answers.lock(), BTreeSet::from_iter(&failed));
         eprintln!("whole routes: {answers:?}; {} calls had no answer: {reasons:?}", failed.len());
         assert!(answers.values().all(|count| *count > 0), "a name server has never answered");
     }

@@ -1,8 +1,9 @@
 //! The replicas of a run, and what can be done to them. Three replicas bootstrap the cluster; others may replace them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use signpost_chaos::access::proofs::SECRETS_KEY;
 use signpost_chaos::checks::convergence::ReplicaState;
 use signpost_chaos::workload::settings::Replicas;
@@ -10,7 +11,6 @@ use signpost_raft::disk::simulated::{Loss, SimulatedDisk};
 use signpost_raft::machine::{NodeId, Term};
 use signpost_raft::status::Role;
 use signpost_raft::store::journal::{JournalRecord, read_journal};
-use signpost_testkit::lock;
 use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
 
@@ -55,7 +55,7 @@ impl Cluster {
     pub(crate) fn join(&mut self, world: &mut World) -> NodeId {
         let id = self.nodes.keys().max().map_or(1, |highest| highest + 1);
         self.add(world, id, Some(self.members()));
-        lock(&self.members).push(id);
+        self.members.lock().push(id);
         id
     }
 
@@ -67,13 +67,13 @@ impl Cluster {
 
     /// Clients no longer ask it.
     pub(crate) fn forget(&mut self, id: NodeId) {
-        lock(&self.members).retain(|member| *member != id);
+        self.members.lock().retain(|member| *member != id);
     }
 
     /// Kills a replica; its disk keeps what was synchronised, and what `loss` leaves of the rest.
     pub(crate) fn crash(&self, world: &mut World, id: NodeId, death: Death, loss: Loss) {
         world.kill(id, death);
-        let mut disk = lock(&self.nodes[&id].disk);
+        let mut disk = self.nodes[&id].disk.lock();
         *disk = disk.crash(loss);
         disk.set_sync_latency(Some(self.nodes[&id].sync_latency.clone()));
     }
@@ -84,25 +84,25 @@ impl Cluster {
             return;
         }
         let node = Arc::clone(&self.nodes[&id]);
-        *lock(&node.stop) = CancellationToken::new();
+        *node.stop.lock() = CancellationToken::new();
         world.boot(id, &host(id), move |nic| node.run(nic));
     }
 
     /// Lets a replica stop as an operator would.
     pub(crate) fn stop(&self, id: NodeId) {
-        lock(&self.nodes[&id].stop).cancel();
+        self.nodes[&id].stop.lock().cancel();
     }
 
     /// Changes how a replica's disk behaves.
     pub(crate) fn tamper(&self, id: NodeId, tamper: impl FnOnce(&SimulatedDisk)) {
-        tamper(&lock(&self.nodes[&id].disk));
+        tamper(&self.nodes[&id].disk.lock());
     }
 
     /// Makes a disk well again. If it has failed meanwhile, its replica starts again on what it kept.
     /// Returns whether it had.
     pub(crate) fn heal(&self, world: &mut World, id: NodeId, loss: Loss) -> bool {
         let node = &self.nodes[&id];
-        let disk = lock(&node.disk).clone();
+        let disk = node.disk.lock().clone();
         disk.heal();
         disk.set_sync_latency(Some(node.sync_latency.clone()));
         let failed = disk.failures() > 0;
@@ -114,13 +114,13 @@ impl Cluster {
     }
 
     pub(crate) fn members(&self) -> Vec<NodeId> {
-        lock(&self.members).clone()
+        self.members.lock().clone()
     }
 
     /// The members as they come and go, each with this address.
     pub(crate) fn members_at(&self, address: fn(NodeId) -> String) -> Replicas {
         let members = Arc::clone(&self.members);
-        Arc::new(move || lock(&members).iter().map(|node| (*node, address(*node))).collect())
+        Arc::new(move || members.lock().iter().map(|node| (*node, address(*node))).collect())
     }
 
     /// The members that are there, or will be.

@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
-use std::sync::Mutex;
 
-use signpost_testkit::lock;
+use parking_lot::Mutex;
 use tracing::field::Field;
 use tracing::level_filters::LevelFilter;
 use tracing::{Event, Subscriber};
@@ -40,26 +39,26 @@ pub(crate) fn listen() {
 
 /// Errors of this replica are expected from now on; not so panics.
 pub(crate) fn excuse(host: HostId) {
-    *lock(&EXCUSED).entry(host).or_default() += 1;
+    *EXCUSED.lock().entry(host).or_default() += 1;
 }
 
 /// Its errors count again, unless it has another excuse.
 pub(crate) fn end_excuse(host: HostId) {
-    lock(&EXCUSED).entry(host).and_modify(|excuses| *excuses = excuses.saturating_sub(1));
+    EXCUSED.lock().entry(host).and_modify(|excuses| *excuses = excuses.saturating_sub(1));
 }
 
 /// Whether a replica's errors are expected.
 pub(crate) fn is_excused(host: HostId) -> bool {
-    lock(&EXCUSED).get(&host).is_some_and(|excuses| *excuses > 0)
+    EXCUSED.lock().get(&host).is_some_and(|excuses| *excuses > 0)
 }
 
 /// What there was to complain of.
 pub(crate) fn complaints() -> Vec<String> {
-    lock(&COMPLAINTS).clone()
+    COMPLAINTS.lock().clone()
 }
 
 fn complain(line: String) {
-    let mut complaints = lock(&COMPLAINTS);
+    let mut complaints = COMPLAINTS.lock();
     if complaints.len() < KEPT_MAX {
         complaints.push(line);
     }

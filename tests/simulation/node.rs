@@ -4,9 +4,10 @@
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use signpost_chaos::random::Random;
 use signpost_namesrv::config::NodeConfig;
 use signpost_namesrv::http::{self, AdminToken, ServeLimits};
@@ -16,7 +17,6 @@ use signpost_raft::config::Config;
 use signpost_raft::disk::simulated::SimulatedDisk;
 use signpost_raft::machine::NodeId;
 use signpost_raft::replica::Replica;
-use signpost_testkit::lock;
 use signpost_tls::PortSecurity;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
@@ -78,7 +78,7 @@ impl Node {
     }
 
     pub(crate) fn service(&self) -> Option<Arc<NameService>> {
-        lock(&self.service).upgrade()
+        self.service.lock().upgrade()
     }
 
     /// One life of the replica's process. Ends when it is asked to, or when the replica cannot go on.
@@ -86,8 +86,8 @@ impl Node {
         let start = self.starts.fetch_add(1, Ordering::Relaxed);
         let chance = Random::fork(self.seed, 1_000 * self.id + start).next();
         let (peers, clients) = (nic.bind(PEER_PORT), nic.bind(HTTP_PORT));
-        let disk = lock(&self.disk).clone();
-        let stop = lock(&self.stop).clone();
+        let disk = self.disk.lock().clone();
+        let stop = self.stop.lock().clone();
         let (assembly, machine) =
             Assembly::new(self.node_config()).map_err(|error| error.to_string())?;
         let (config, network) = (self.raft_config(chance), Arc::new(nic.clone()));
@@ -95,7 +95,7 @@ impl Node {
         let replica = opened.map_err(|error| error.to_string())?;
         let service = assembly.start_on(&replica);
         service.dial_brokers_over(Arc::new(nic.clone()));
-        *lock(&self.service) = Arc::downgrade(&service);
+        *self.service.lock() = Arc::downgrade(&service);
         let token = AdminToken::new(ADMIN_TOKEN)?;
         let router = http::router(Arc::clone(&service), token);
         let (limits, closing) = (ServeLimits::default(), CancellationToken::new());

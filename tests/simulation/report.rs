@@ -3,8 +3,8 @@
 use std::fmt;
 use std::ops::Range;
 use std::process::Command;
-use std::sync::Mutex;
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use signpost_chaos::checks::Evidence;
 use signpost_chaos::checks::agreement::Truth;
@@ -12,7 +12,6 @@ use signpost_chaos::checks::findings::Violation;
 use signpost_chaos::history::{Call, Operation, Outcome};
 use signpost_chaos::verdict::Counters;
 use signpost_namesrv::routes::command::{RouteCommand, RouteOutcome};
-use signpost_testkit::lock;
 
 /// The seed that a process runs.
 pub(crate) const SEED: &str = "SIGNPOST_SEED";
@@ -57,7 +56,7 @@ pub(crate) fn each_in_its_process(
 ) -> Vec<Report> {
     let at_once = std::thread::available_parallelism().map_or(1, usize::from);
     let (left, reports) = (Mutex::new(seeds), Mutex::new(Vec::new()));
-    let next = || lock(&left).next();
+    let next = || left.lock().next();
     std::thread::scope(|scope| {
         for _ in 0..at_once {
             scope.spawn(|| {
@@ -67,14 +66,14 @@ pub(crate) fn each_in_its_process(
                         Report { seed, violations, ..Report::default() }
                     });
                     if !told(&report) {
-                        *lock(&left) = 0..0;
+                        *left.lock() = 0..0;
                     }
-                    lock(&reports).push(report);
+                    reports.lock().push(report);
                 }
             });
         }
     });
-    let mut reports = reports.into_inner().expect("no reader panics");
+    let mut reports = reports.into_inner();
     reports.sort_by_key(|report| report.seed);
     reports
 }

@@ -15,7 +15,6 @@ use signpost_chaos::history::Operation;
 use signpost_chaos::random::Random;
 use signpost_chaos::verdict::Counters;
 use signpost_raft::machine::{NodeId, Term};
-use signpost_testkit::lock;
 
 use crate::cluster::Cluster;
 use crate::faults::{CLOCKS_QUICK_PERCENT, Faults, Targets};
@@ -250,7 +249,7 @@ impl Running {
             operations: clients.settings.recorder.take().0,
             journals: cluster.journals(),
             convergences: self.convergences,
-            lifetimes: lock(&clients.settings.recorder.lifetimes).clone(),
+            lifetimes: clients.settings.recorder.lifetimes.lock().clone(),
             clocks_quick_percent: CLOCKS_QUICK_PERCENT,
         };
         if let Ok(path) = std::env::var(HISTORY) {

@@ -2,9 +2,9 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
-use signpost_testkit::lock;
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
@@ -30,7 +30,7 @@ impl Proxy {
         let (passed, mut to) = (Arc::clone(&connections), to.to_vec());
         let accepting = tokio::spawn(async move {
             while let Ok((from, _)) = listener.accept().await {
-                lock(&passed).spawn(pass(from, to.clone(), watched.clone()));
+                passed.lock().spawn(pass(from, to.clone(), watched.clone()));
                 to.rotate_left(1);
             }
         });
@@ -49,7 +49,7 @@ impl Proxy {
 
     /// Closes every connection, as a load balancer does that is restarted.
     pub(crate) async fn close_all(&self) {
-        let mut connections = std::mem::take(&mut *lock(&self.connections));
+        let mut connections = std::mem::take(&mut *self.connections.lock());
         connections.shutdown().await;
     }
 }

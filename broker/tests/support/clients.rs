@@ -1,8 +1,9 @@
 //! A client that speaks RocketMQ's protocol word by word.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use signpost_broker::Broker;
 use signpost_remoting::body::heartbeat::{ConsumerData, Heartbeat, Subscription};
 use signpost_remoting::body::{LockBatch, QueueRef};
@@ -10,7 +11,6 @@ use signpost_remoting::message::{StoredMessage, batch, properties};
 use signpost_remoting::pull::{PullHeader, PullResponse, sys_flag};
 use signpost_remoting::send::{SendHeader, SendResponse};
 use signpost_remoting::{Client, ClientOptions, Connection, RemotingCommand, Reply, response};
-use signpost_testkit::lock;
 use signpost_testkit::requests::{self, send, send_header};
 
 use super::soon;
@@ -69,7 +69,7 @@ pub fn batch_of(messages: &[(impl AsRef<str>, impl AsRef<str>)]) -> bytes::Bytes
 fn answer(pushes: &Mutex<Vec<String>>, request: RemotingCommand) -> Reply {
     if request.is_oneway() {
         assert_eq!(request.code, 40);
-        lock(pushes).push(request.ext.get("consumerGroup").expect("mandatory").to_owned());
+        pushes.lock().push(request.ext.get("consumerGroup").expect("mandatory").to_owned());
         return Reply::Nothing;
     }
     let fields: Vec<_> = request.ext.iter().map(|(k, v)| format!("{k}={v}")).collect();
@@ -250,11 +250,11 @@ impl Peer {
     /// Waits until it has been pushed so often.
     pub async fn until_pushed(&self, times: usize) {
         soon(&format!("pushed {times} times"), async || self.pushed() >= times).await;
-        assert!(lock(&self.pushes).iter().all(|group| *group == self.group));
+        assert!(self.pushes.lock().iter().all(|group| *group == self.group));
     }
 
     pub fn pushed(&self) -> usize {
-        lock(&self.pushes).len()
+        self.pushes.lock().len()
     }
 }
 

@@ -1,12 +1,13 @@
 //! A name service that answers as a test tells it to, and remembers what it was asked.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use axum::body::Bytes;
 use axum::extract::State;
 use axum::http::{Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
+use parking_lot::{Mutex, MutexGuard};
 use signpost_client::types::headers::encode_name;
 use signpost_client::types::{Patch, Registration, TopicConfig};
 use signpost_testkit::wait::until_true;
@@ -78,7 +79,7 @@ impl Names {
     }
 
     pub fn asked(&self) -> MutexGuard<'_, Asked> {
-        self.asked.lock().unwrap()
+        self.asked.lock()
     }
 
     /// Answers with this route when it is asked for the topic.
@@ -98,7 +99,7 @@ impl Names {
 }
 
 async fn answer(asked: State<Arc<Mutex<Asked>>>, verb: Method, uri: Uri, body: Bytes) -> Response {
-    let mut asked = asked.lock().unwrap();
+    let mut asked = asked.lock();
     let epoch = 7 + asked.registrations.len();
     let ttl = asked.lease_ttl_ms.unwrap_or(400);
     asked.key_reads += usize::from(uri.path().starts_with("/v1/kv/"));

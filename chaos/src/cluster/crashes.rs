@@ -6,7 +6,6 @@ use std::os::unix::process::ExitStatusExt as _;
 use std::time::Instant;
 
 use signpost_local::cluster::STOP_GRACE;
-use signpost_local::lock;
 use signpost_local::plan::{ProcessName, replica_name};
 use signpost_local::process::{Process, describe_exit};
 
@@ -51,14 +50,14 @@ impl Cluster {
     fn record_crash(&self, process: &Process, end: &str) {
         let (name, log) = (process.name(), process.log_tail());
         let may_end = |replica: &Expected| replica.removed || replica.ends_allowed > 0;
-        if !lock(&self.expected).iter().any(|(id, one)| replica_name(*id) == name && may_end(one)) {
-            lock(&self.crashes).push(format!("{name} ended by itself: {end}:\n{log}"));
+        if !self.expected.lock().iter().any(|(id, one)| replica_name(*id) == name && may_end(one)) {
+            self.crashes.lock().push(format!("{name} ended by itself: {end}:\n{log}"));
         }
     }
 
     /// The recorded crashes, and the first panic in each log. A panic in one connection's task ends no process.
     pub(crate) fn crashes_and_panics(&self) -> io::Result<Vec<String>> {
-        let mut found = lock(&self.crashes).clone();
+        let mut found = self.crashes.lock().clone();
         let mut damaged = self.local.ids();
         damaged.retain(|id| self.expected(*id, |replica| replica.ends_allowed > 0));
         for entry in fs::read_dir(self.dir.join("logs"))? {

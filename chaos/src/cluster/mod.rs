@@ -8,15 +8,16 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use futures_util::future::join_all;
+use parking_lot::Mutex;
 use signpost_client::{Client, Options, Secret};
+use signpost_local::Error;
 use signpost_local::cluster::{BROKER_CLUSTER, LocalCluster, START_TIMEOUT};
 use signpost_local::http::ReplicaDialer;
 use signpost_local::log::LogOutput;
 use signpost_local::plan::{Membership, ReplicaPlan, on_any_disk, options};
-use signpost_local::{Error, lock};
 use signpost_namesrv::http::{ADMIN_TOKEN_FILE, admin_token};
 use signpost_raft::machine::NodeId;
 use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
@@ -129,7 +130,7 @@ impl Cluster {
         // `copy` keeps the mode: only the owner may read the file.
         fs::copy(self.dir.join(ADMIN_TOKEN_FILE), dir.join(ADMIN_TOKEN_FILE))?;
         self.local.plan_replica(id, ReplicaPlan { membership, ..plan });
-        lock(&self.expected).insert(id, Expected::default());
+        self.expected.lock().insert(id, Expected::default());
         Ok(())
     }
 
@@ -161,13 +162,13 @@ impl Cluster {
     }
 
     fn members_where(&self, holds: impl Fn(&Expected) -> bool) -> Vec<NodeId> {
-        let expected = lock(&self.expected);
+        let expected = self.expected.lock();
         expected.iter().filter(|(_, one)| !one.removed && holds(one)).map(|(id, _)| *id).collect()
     }
 
     /// Reads or changes what is expected of a replica.
     pub(crate) fn expected<T>(&self, id: NodeId, change: impl FnOnce(&mut Expected) -> T) -> T {
-        change(lock(&self.expected).entry(id).or_default())
+        change(self.expected.lock().entry(id).or_default())
     }
 
     /// Waits until nobody else starts or ends this replica.
@@ -248,7 +249,7 @@ impl Cluster {
         self.end(id).await;
         let Some(old) = self.local.plan(id) else { return Ok(()) };
         self.local.plan_replica(id, self.network.moved(id, old).await?);
-        lock(&self.expected).values_mut().for_each(|replica| replica.is_outdated = true);
+        self.expected.lock().values_mut().for_each(|replica| replica.is_outdated = true);
         Ok(())
     }
 

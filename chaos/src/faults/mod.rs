@@ -22,7 +22,7 @@ pub(crate) mod testbed;
 use std::time::Duration;
 
 use signpost_client::types::AccessMode;
-use signpost_local::{Error, lock};
+use signpost_local::Error;
 use signpost_raft::machine::NodeId;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -63,7 +63,7 @@ impl ActiveFault<'_> {
     }
 
     fn change_record(&self, change: impl FnOnce(&mut FaultRecord)) {
-        change(&mut lock(&self.testbed.clients.recorder.faults)[self.record]);
+        change(&mut self.testbed.clients.recorder.faults.lock()[self.record]);
     }
 
     /// Records which replicas it affects, and what happens.
@@ -99,7 +99,7 @@ pub(crate) async fn run_lane(
         }
         let begun = FaultRecord::new(planned.kind, testbed.watch.leader(), testbed.now());
         let record = {
-            let mut records = lock(&testbed.clients.recorder.faults);
+            let mut records = testbed.clients.recorder.faults.lock();
             records.push(begun);
             records.len() - 1
         };

@@ -1,11 +1,12 @@
 //! Everything that faults act upon.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use parking_lot::Mutex;
+use signpost_local::Error;
 use signpost_local::cluster::leader_of;
-use signpost_local::{Error, lock};
 use signpost_raft::machine::NodeId;
 
 use super::kind::Lane;
@@ -69,11 +70,11 @@ impl Testbed {
     /// Adds what a replica without a log was found to do, unless a change of members went on since that fault began:
     /// what another fault may have brought about is nobody's failure.
     pub(super) fn judge_log(&self, found: Result<(), String>) {
-        let records = lock(&self.clients.recorder.faults);
+        let records = self.clients.recorder.faults.lock();
         let of_lane = |lane| records.iter().rev().filter(move |one| one.kind.lane() == lane);
         let began = of_lane(Lane::Cluster).next().map(|own| own.began);
         if of_lane(Lane::Members).all(|other| other.ended.is_some() && other.ended < began) {
-            lock(&self.log_checks).push(found);
+            self.log_checks.lock().push(found);
         }
     }
 

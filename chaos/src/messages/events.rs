@@ -1,12 +1,11 @@
 //! What producers and consumers were told, and what the brokers' logs hold. The checkers know a run only from this.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use derive_more::Display;
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
-use signpost_local::lock;
 use signpost_mq::MessageQueue;
 use tokio::time::Instant;
 
@@ -93,10 +92,10 @@ impl History {
 
     pub(super) fn add(&self, event: Event) {
         let at_ms = u64::try_from(self.now().as_millis()).unwrap_or(u64::MAX);
-        lock(&self.entries).push(Entry { at_ms, event });
+        self.entries.lock().push(Entry { at_ms, event });
     }
 
     pub(super) fn entries(&self) -> MutexGuard<'_, Vec<Entry>> {
-        lock(&self.entries)
+        self.entries.lock()
     }
 }

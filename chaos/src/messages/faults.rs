@@ -1,12 +1,12 @@
 //! The faults of a run that judges messages. Each process has a schedule of its own, so faults coincide in every
 //! combination: a master with its slave, with the leader, with a quorum.
 
-use std::sync::Mutex;
 use std::time::Duration;
 
 use derive_more::Display;
+use parking_lot::Mutex;
 use signpost_client::Client;
-use signpost_local::{Error, lock};
+use signpost_local::Error;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -113,7 +113,7 @@ impl Injector<'_> {
             let (began, hold) = (self.history.now(), random.millis(hold.0, hold.1));
             let struck = Struck { began, hold, process: target.name.clone(), what };
             (self.told)(&struck);
-            lock(&self.struck).push(struck);
+            self.struck.lock().push(struck);
             let lasts = async { stop.run_until_cancelled(sleep(hold)).await };
             self.make(target, action, lasts).await?;
         }

@@ -19,13 +19,13 @@ pub mod judge;
 mod processes;
 
 use std::collections::BTreeSet;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use futures_util::future::{join_all, try_join_all};
+use parking_lot::Mutex;
 use signpost_client::Client;
 use signpost_client::types::{GroupEntry, GroupMember};
-use signpost_local::{Error, lock, retry};
+use signpost_local::{Error, retry};
 use signpost_mq::ProducerConfig;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
@@ -137,7 +137,7 @@ async fn play(
     let senders = join_all(senders.map(|(n, producer)| send(n, producer, &history, &sends_end)));
     let of_brokers = queues.chunk_by(|a, b| a.broker_name == b.broker_name);
     let pulls = join_all(of_brokers.map(|queues| pull(&client, queues, &history, &reads_end)));
-    let not_recovered = |why| lock(&violations).push(why);
+    let not_recovered = |why| violations.lock().push(why);
     let faults_and_recovery = async {
         let _ends_senders = sends_end.clone().drop_guard();
         inject(&injector, &scenario, seed, stop).await?;
@@ -183,7 +183,7 @@ async fn play(
     if kind == MessageRunKind::BrokerFailover && !processes.can_cut_brokers() {
         network += "; no broker was cut off, because that needs namespaces";
     }
-    let (faults, violations) = (lock(&injector.struck).clone(), lock(&violations).clone());
+    let (faults, violations) = (injector.struck.lock().clone(), violations.lock().clone());
     let history = std::mem::take(&mut *history.entries());
     Ok(MessageRun { kind, scenario, seed, network, history, faults, logs, elections, violations })
 }

@@ -18,8 +18,8 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use signpost_local::Error;
 use signpost_local::plan::ReplicaPlan;
-use signpost_local::{Error, lock};
 use signpost_raft::machine::NodeId;
 
 use self::namespaces::Namespaces;
@@ -88,7 +88,7 @@ impl Network {
             Network::Namespaces(namespaces) => namespaces.add(id).await,
             Network::Proxies(proxies) => {
                 proxies.close(id).await;
-                let plan = ReplicaPlan::on_loopback(&mut lock(&proxies.ports))?;
+                let plan = ReplicaPlan::on_loopback(&mut proxies.ports.lock())?;
                 Ok(ReplicaPlan { peer_listen: Some(self.own_address()?), ..plan })
             }
         }
@@ -126,7 +126,7 @@ impl Network {
     pub(crate) fn own_address(&self) -> Result<SocketAddr, Error> {
         match self {
             Network::Namespaces(made) => Ok((namespaces::HUB, made.next_port()).into()),
-            Network::Proxies(proxies) => Ok(lock(&proxies.ports).take()?),
+            Network::Proxies(proxies) => Ok(proxies.ports.lock().take()?),
         }
     }
 

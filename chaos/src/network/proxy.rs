@@ -7,10 +7,10 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
-use signpost_local::lock;
+use parking_lot::Mutex;
 use signpost_local::plan::ReplicaPlan;
 use signpost_local::ports::Ports;
 use signpost_raft::codec;
@@ -65,7 +65,7 @@ impl Proxies {
 
     /// Refuses connections to a replica that has ended. Its open connections end by themselves.
     pub(super) async fn close(&self, node: NodeId) {
-        let mut listening = lock(&self.listening).remove(&node).unwrap_or_default();
+        let mut listening = self.listening.lock().remove(&node).unwrap_or_default();
         // Until then the port is taken.
         listening.shutdown().await;
     }
@@ -76,9 +76,9 @@ impl Proxies {
         let Some(behind) = plan.peer_listen else { return Ok(()) };
         let listener = TcpListener::bind(plan.peer).await?;
         let (links, wires) = (self.links.clone(), Arc::clone(&self.wires));
-        lock(&self.listening).entry(node).or_default().spawn(async move {
+        self.listening.lock().entry(node).or_default().spawn(async move {
             while let Ok((from, _)) = listener.accept().await {
-                let mut wires = lock(&wires);
+                let mut wires = wires.lock();
                 // Whatever ends it, both ends learn of it when the wire is dropped.
                 wires.spawn(pass(node, from, behind, links.clone()));
                 while wires.try_join_next().is_some() {}

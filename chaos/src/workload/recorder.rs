@@ -1,9 +1,9 @@
 //! The history as it grows. Its length is limited, and a run that exceeds the limit says so.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
-use signpost_local::lock;
+use parking_lot::Mutex;
 use signpost_raft::machine::NodeId;
 use tokio::time::Instant;
 
@@ -46,7 +46,7 @@ impl Recorder {
     /// tick of the clock, and the checkers must know what came first.
     #[must_use]
     pub fn now(&self) -> Duration {
-        let mut history = lock(&self.history);
+        let mut history = self.history.lock();
         history.latest = self.begun.elapsed().max(history.latest + Duration::from_nanos(1));
         history.latest
     }
@@ -61,7 +61,7 @@ impl Recorder {
         outcome: Outcome,
     ) {
         let operation = Operation { client, replica, began, ended: self.now(), call, outcome };
-        let mut history = lock(&self.history);
+        let mut history = self.history.lock();
         if history.operations.len() < self.operations_max.saturating_add(UNDER_WAY) {
             history.operations.push(operation);
         } else {
@@ -71,13 +71,13 @@ impl Recorder {
 
     /// The first result of `look` at the operations so far.
     pub fn find<T>(&self, look: impl FnMut(&Operation) -> Option<T>) -> Option<T> {
-        lock(&self.history).operations.iter().find_map(look)
+        self.history.lock().operations.iter().find_map(look)
     }
 
     /// How many operations there are.
     #[must_use]
     pub fn count(&self) -> usize {
-        lock(&self.history).operations.len()
+        self.history.lock().operations.len()
     }
 
     /// Whether the run must end because the history is full.
@@ -88,7 +88,7 @@ impl Recorder {
     /// Takes all operations, and says how many were dropped.
     #[must_use]
     pub fn take(&self) -> (Vec<Operation>, u64) {
-        let mut history = lock(&self.history);
+        let mut history = self.history.lock();
         (std::mem::take(&mut history.operations), history.dropped)
     }
 }

@@ -12,7 +12,7 @@ use std::time::Duration;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use signpost_client::types::BrokerList;
-use signpost_local::{Error, lock};
+use signpost_local::Error;
 use signpost_namesrv::routes::command::BrokerKey;
 use signpost_raft::machine::NodeId;
 use signpost_remoting::body::{RegisterBody, TopicConfig};
@@ -72,13 +72,13 @@ impl StockBroker {
     pub fn record_start(&self, may_be_dialled: bool) {
         let (key, began) = (self.key.clone(), self.clients.recorder.now());
         let life = BrokerLifetime { key, began, ended: None, may_be_dialled, lease_ttl: LEASE_TTL };
-        lock(&self.clients.recorder.lifetimes).push(life);
+        self.clients.recorder.lifetimes.lock().push(life);
     }
 
     /// Records that all sockets of that process are closed. They began to close at `closing`.
     pub fn record_end(&self, closing: Duration) {
         let recorder = &self.clients.recorder;
-        if let Some(life) = lock(&recorder.lifetimes).iter_mut().rfind(|one| one.key == self.key) {
+        if let Some(life) = recorder.lifetimes.lock().iter_mut().rfind(|one| one.key == self.key) {
             life.ended.get_or_insert((closing, recorder.now()));
         }
     }

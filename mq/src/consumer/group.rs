@@ -2,11 +2,12 @@
 
 use std::fmt;
 use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use futures_util::{FutureExt as _, Stream, stream};
+use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio::task::{JoinHandle, JoinSet, yield_now};
 use tokio_util::sync::DropGuard;
@@ -14,7 +15,7 @@ use tokio_util::sync::DropGuard;
 use super::held::{Inbox, Shared};
 use super::member::{Member, Notices, unwound};
 use super::received::RETRY_PREFIX;
-use super::{ConsumerBuilder, Delivery, QueueStatus, Received, lock};
+use super::{ConsumerBuilder, Delivery, QueueStatus, Received};
 use crate::error::Error;
 
 /// After this long a worker lets other tasks have its thread. A handler may never wait, and pulls and locks must go on.
@@ -182,7 +183,7 @@ where
     }
 
     async fn process(&self, delivery: Delivery) {
-        let work = lock(&self.handler)(Received::clone(&delivery));
+        let work = self.handler.lock()(Received::clone(&delivery));
         match work.await {
             Ok(()) => delivery.ack(),
             Err(error) => {

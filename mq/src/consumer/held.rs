@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::{pending, poll_fn};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use signpost_client::RouteWatch;
 use signpost_producer::MessageQueue;
 use tokio::runtime::Handle;
@@ -15,7 +16,7 @@ use super::builder::Settings;
 use super::marks::Marks;
 use super::progress_file::ProgressFile;
 use super::window::{Ticket, Window};
-use super::{Delivery, Received, lock};
+use super::{Delivery, Received};
 use crate::brokers::{Brokers, QueueCalls, StartFrom};
 use crate::client::Client;
 use crate::error::Error;
@@ -50,13 +51,13 @@ impl Shared {
     }
 
     pub(super) fn queues(&self) -> Vec<Arc<HeldQueue>> {
-        lock(&self.held).values().cloned().collect()
+        self.held.lock().values().cloned().collect()
     }
 
     pub(super) fn status(&self) -> Vec<QueueStatus> {
         let status = |held: &Arc<HeldQueue>| {
             let (queue, progress) = (MessageQueue::clone(&held.queue), held.progress());
-            let state = lock(&held.state);
+            let state = held.state.lock();
             QueueStatus { queue, progress, end: state.end, problem: state.problem.clone() }
         };
         self.queues().iter().map(status).collect()
@@ -85,7 +86,7 @@ impl Inbox {
     /// Waits for a message. Nothing is lost if the future is dropped. Only one task may wait at a time.
     pub(super) async fn next(&self) -> Delivery {
         loop {
-            let held = poll_fn(|cx| lock(&self.0).poll_recv(cx)).await;
+            let held = poll_fn(|cx| self.0.lock().poll_recv(cx)).await;
             // A worker outlives its closed consumer for a moment, until it is aborted.
             let Some(held) = held else { return pending().await };
             if let Some(taken) = held.take() {
@@ -96,7 +97,7 @@ impl Inbox {
 
     /// A message, if one is there.
     pub(super) fn try_next(&self) -> Option<Delivery> {
-        std::iter::from_fn(|| lock(&self.0).try_recv().ok()).find_map(HeldQueue::take)
+        std::iter::from_fn(|| self.0.lock().try_recv().ok()).find_map(HeldQueue::take)
     }
 }
 
@@ -169,7 +170,7 @@ impl State {
 
 impl HeldQueue {
     pub(super) fn new(shared: &Arc<Shared>, queue: MessageQueue, start_from: StartFrom) -> Self {
-        let marks = lock(&shared.left).remove(&queue);
+        let marks = shared.left.lock().remove(&queue);
         Self {
             shared: Arc::clone(shared),
             queue: Arc::new(queue),
@@ -184,7 +185,7 @@ impl HeldQueue {
 
     /// Reads or changes the state. Then it tells the program and the task, if there is something for them now.
     pub(super) fn with<T>(self: &Arc<Self>, change: impl FnOnce(&mut State) -> T) -> T {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         let result = change(&mut state);
         let has_message = state.window.can_take(self.shared.settings.is_ordered);
         if has_message && !state.is_in_inbox && self.may_deliver(&state) {
@@ -249,14 +250,14 @@ impl HeldQueue {
 
     /// The progress, if this member may store it.
     pub(super) fn progress(&self) -> Option<i64> {
-        let state = lock(&self.state);
+        let state = self.state.lock();
         (state.is_current && self.is_ours(&state)).then(|| state.window.progress())
     }
 
     /// Notes how a request has ended. Only the first of a row of failures is logged.
     pub(super) fn note(&self, error: Option<&Error>) {
         let before =
-            std::mem::replace(&mut lock(&self.state).problem, error.map(ToString::to_string));
+            std::mem::replace(&mut self.state.lock().problem, error.map(ToString::to_string));
         if let (None, Some(error)) = (before, error) {
             let (group, queue) = (&self.shared.settings.group, &self.queue);
             tracing::warn!(group, %queue, %error, "a queue cannot be consumed now: will try again");
@@ -267,7 +268,7 @@ impl HeldQueue {
     pub(super) fn calls(&self) -> Result<QueueCalls<'_>, Error> {
         let (shared, queue) = (&*self.shared, &*self.queue);
         let master = shared.master(queue);
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         if master.is_some() {
             state.address.clone_from(&master);
         }
@@ -288,7 +289,7 @@ impl HeldQueue {
             Some(file) => file.store(&self.queue, offset).await?,
             None => self.calls()?.store(offset).await?,
         }
-        lock(&self.state).stored = offset;
+        self.state.lock().stored = offset;
         Ok(())
     }
 }

@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, OnceLock, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
+use parking_lot::Mutex;
 use signpost_client::RouteTable;
 use signpost_client::types::Route;
 use signpost_producer::MessageQueue;
@@ -22,8 +23,8 @@ use tokio::time::{Instant, sleep};
 
 use super::builder::Settings;
 use super::held::Shared;
+use super::reader;
 use super::received::RETRY_PREFIX;
-use super::{lock, reader};
 use crate::brokers::{StartFrom, about_group, command, offset_table};
 use crate::error::Error;
 use crate::topics::readable;
@@ -80,7 +81,7 @@ impl Member {
         // A broker that misses this sees the connection close.
         join_all(self.joined.keys().map(|address| brokers.call(address, leave.clone()))).await;
         brokers.close();
-        let unstored = lock(&self.shared.unstored).pop_first();
+        let unstored = self.shared.unstored.lock().pop_first();
         outcome.and(unstored.map(Error::ProgressNotStored).map_or(Ok(()), Err))
     }
 
@@ -184,8 +185,8 @@ impl Member {
         let has_no_other_holder = |queue: &MessageQueue| {
             ours.contains(queue) || !routed.contains(queue) || unknown.contains(&*queue.topic)
         };
-        lock(&shared.left).retain(|queue, _| has_no_other_holder(queue));
-        lock(&shared.unstored).retain(has_no_other_holder);
+        shared.left.lock().retain(|queue, _| has_no_other_holder(queue));
+        shared.unstored.lock().retain(has_no_other_holder);
         for held in shared.queues() {
             if !ours.remove(&*held.queue) && !unknown.contains(&*held.queue.topic) {
                 held.stop.cancel();
@@ -293,7 +294,7 @@ impl Notices {
             Vec::new()
         });
         for (queue, offset) in offsets {
-            let held = lock(&shared.held).get(&queue).map(Arc::clone);
+            let held = shared.held.lock().get(&queue).map(Arc::clone);
             if let Some(held) = held {
                 tracing::warn!(%queue, to = offset, "the broker has moved the offset");
                 held.with(|state| state.seek(offset.max(0)));
@@ -315,14 +316,14 @@ impl Handler for Notices {
     /// A connection that has gone silent is replaced, but stays open. A stock broker would list this member once for
     /// each, and nobody would read the second share.
     fn connected(&self, connection: &Connection) {
-        if let Some(former) = lock(&self.connections).insert(connection.peer(), connection.clone())
+        if let Some(former) = self.connections.lock().insert(connection.peer(), connection.clone())
         {
             former.close();
         }
     }
 
     fn closed(&self, _connection: &Connection, _reason: &CloseReason) {
-        lock(&self.connections).retain(|_, connection| !connection.is_closed());
+        self.connections.lock().retain(|_, connection| !connection.is_closed());
         self.changed.notify_one();
     }
 }

@@ -35,8 +35,3 @@ pub use group::Consumer;
 pub use held::QueueStatus;
 pub use pull::PullConsumer;
 pub use received::Received;
-
-/// Locks a mutex. Nothing that runs under these locks leaves its data half changed.
-fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
-}

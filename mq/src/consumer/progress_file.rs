@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use signpost_producer::MessageQueue;
 
-use super::lock;
 use crate::error::Error;
 
 /// Offsets by `topic@broker:queue`.
@@ -39,7 +39,7 @@ impl ProgressFile {
     }
 
     pub(super) fn stored(&self, queue: &MessageQueue) -> Option<i64> {
-        lock(&self.offsets).get(&queue.to_string()).map(|offset| (*offset).max(0))
+        self.offsets.lock().get(&queue.to_string()).map(|offset| (*offset).max(0))
     }
 
     pub(super) async fn store(
@@ -47,7 +47,7 @@ impl ProgressFile {
         queue: &MessageQueue,
         at: i64,
     ) -> Result<(), Error> {
-        lock(&self.offsets).insert(queue.to_string(), at);
+        self.offsets.lock().insert(queue.to_string(), at);
         self.write().await
     }
 
@@ -56,8 +56,8 @@ impl ProgressFile {
         let Some(path) = self.path.clone() else { return Ok(()) };
         let (file, to) = (Arc::clone(self), path.clone());
         let writing = tokio::task::spawn_blocking(move || {
-            let mut written = lock(&file.written);
-            let offsets = lock(&file.offsets).clone();
+            let mut written = file.written.lock();
+            let offsets = file.offsets.lock().clone();
             if written.as_ref() != Some(&offsets) {
                 replace(&to, &serde_json::to_vec_pretty(&offsets)?)?;
                 *written = Some(offsets);

@@ -12,7 +12,7 @@ use tokio_util::sync::DropGuard;
 
 use super::held::{HeldQueue, Inbox, Shared};
 use super::member::unwound;
-use super::{Delivery, QueueStatus, Received, lock, reader};
+use super::{Delivery, QueueStatus, Received, reader};
 use crate::brokers::StartFrom;
 use crate::error::Error;
 use crate::topics::readable;
@@ -72,7 +72,7 @@ impl PullConsumer {
                 }
             }
         }
-        self.readers.retain(|queue, _| lock(&shared.held).contains_key(queue));
+        self.readers.retain(|queue, _| shared.held.lock().contains_key(queue));
         for queue in queues {
             self.readers.entry(queue).or_insert_with_key(|queue| {
                 let start = shared.settings.start_from;
@@ -138,7 +138,7 @@ impl PullConsumer {
     }
 
     fn held(&self, queue: &MessageQueue) -> Result<Arc<HeldQueue>, Error> {
-        let held = lock(&self.shared.held).get(queue).cloned();
+        let held = self.shared.held.lock().get(queue).cloned();
         held.ok_or_else(|| Error::Invalid(format!("{queue} is not assigned: call `assign` first")))
     }
 }

@@ -11,7 +11,6 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::held::{Awaited, HeldQueue, RequestToken, Shared, State};
-use super::lock;
 use super::marks::{Mark, Marks};
 use super::received::wanted;
 use crate::brokers::StartFrom;
@@ -40,7 +39,7 @@ pub(super) fn hold(
     delay: Duration,
 ) -> impl Future<Output = Result<(), Error>> + use<> {
     let held = Arc::new(HeldQueue::new(shared, queue.clone(), start_from));
-    lock(&shared.held).insert(queue, Arc::clone(&held));
+    shared.held.lock().insert(queue, Arc::clone(&held));
     async move {
         let is_given_up = CancellationToken::new();
         let reading = async {
@@ -64,7 +63,7 @@ pub(super) fn hold(
         let (is_idle, ..) = tokio::join!(reading, keeping, following);
         let outcome = give_up(&held, is_idle).await;
         held.tried.cancel();
-        lock(&held.shared.held).remove(&*held.queue);
+        held.shared.held.lock().remove(&*held.queue);
         outcome
     }
 }
@@ -77,13 +76,13 @@ async fn give_up(held: &Arc<HeldQueue>, is_idle: bool) -> Result<(), Error> {
     let stored = match held.store_progress().await {
         Err(error) if error.code() == Some(response::TOPIC_NOT_EXIST) => Ok(()),
         failed @ (Ok(None) | Err(_)) if held.with(|now| now.window.progress() > now.stored) => {
-            lock(&held.shared.unstored).insert(MessageQueue::clone(&held.queue));
+            held.shared.unstored.lock().insert(MessageQueue::clone(&held.queue));
             failed.and(Err(Error::ProgressNotStored(MessageQueue::clone(&held.queue))))
         }
         other => other.map(drop),
     };
     if let Some(marks) = held.with(|state| state.marks) {
-        lock(&held.shared.left).insert(MessageQueue::clone(&held.queue), marks);
+        held.shared.left.lock().insert(MessageQueue::clone(&held.queue), marks);
     }
     if !is_idle {
         // The lock is left to expire, so that the next member does not overtake the message at once.
@@ -215,7 +214,7 @@ async fn begin(held: &Arc<HeldQueue>, request: &RequestToken) -> Result<(), Erro
         }
         (state.has_offset, state.is_current, state.stored) = (true, true, offset);
     });
-    lock(&held.shared.unstored).remove(&*held.queue);
+    held.shared.unstored.lock().remove(&*held.queue);
     Ok(())
 }
 

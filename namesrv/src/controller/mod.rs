@@ -37,10 +37,11 @@ mod tests;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::sync::Once;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Mutex, MutexGuard, Once};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use signpost_raft::machine::Term;
 use signpost_remoting::Client;
 use tokio::sync::Notify;
@@ -54,7 +55,6 @@ use self::roles::RoleWaiters;
 pub(crate) use self::roles::roles_of;
 use crate::keyed_locks::KeyedLocks;
 use crate::liveness::address::host_of;
-use crate::mutex::lock;
 use crate::routes::command::{BrokerKey, BrokerName};
 use crate::service::NameService;
 
@@ -108,19 +108,15 @@ impl Controller {
 
     /// For how long this replica has run. While it was frozen it could not hear anybody, so that time does not count.
     fn now(&self) -> Duration {
-        let mut clock = lock(&self.clock);
+        let mut clock = self.clock.lock();
         let now = Instant::now();
         *clock = (clock.0 + (now - clock.1).min(GAP_MAX), now);
         clock.0
     }
 
-    fn heartbeats(&self) -> MutexGuard<'_, Heartbeats> {
-        lock(&self.heartbeats)
-    }
-
     /// The memory of the leader of this term.
     fn memory(&self, term: Term) -> MutexGuard<'_, LeaderMemory> {
-        let mut memory = lock(&self.memory);
+        let mut memory = self.memory.lock();
         if memory.term != term {
             *memory = LeaderMemory { term, since: self.now(), last_heard: BTreeMap::new() };
         }
@@ -130,7 +126,7 @@ impl Controller {
     /// Records that a broker has sent a heartbeat on this connection.
     pub(crate) fn hear(&self, connection: u64, name: &str, beat: Beat) {
         let now = self.now();
-        self.heartbeats().hear(connection, name, beat, now);
+        self.heartbeats.lock().hear(connection, name, beat, now);
     }
 
     /// Like [`Self::hear`], but for a heartbeat that has not been checked. Returns whether it needs no check, and was
@@ -142,12 +138,12 @@ impl Controller {
         permission: Permission,
     ) -> bool {
         let now = self.now();
-        self.heartbeats().hear_again(connection, beat, permission, now)
+        self.heartbeats.lock().hear_again(connection, beat, permission, now)
     }
 
     /// A connection has ended, whoever it belonged to.
     pub(crate) fn connection_ended(&self, connection: u64) {
-        if self.heartbeats().ended(connection) {
+        if self.heartbeats.lock().ended(connection) {
             self.news.notify_one();
         }
     }
@@ -155,7 +151,7 @@ impl Controller {
     /// What this replica has heard of each of these groups.
     pub(crate) fn heard_of(&self, names: &[BrokerName]) -> Vec<Vec<Heard>> {
         let now = self.now();
-        let heartbeats = self.heartbeats();
+        let heartbeats = self.heartbeats.lock();
         names.iter().map(|name| heartbeats.of(name, now).collect()).collect()
     }
 }

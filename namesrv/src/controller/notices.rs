@@ -118,7 +118,8 @@ impl NameService {
         let view = self.reads.view_unchecked();
         let group = view.tables.group(&key.name).filter(|group| group.cluster == key.cluster)?;
         let now = self.controller.now();
-        let evidence = GroupEvidence::new(group, self.controller.heartbeats().of(&key.name, now));
+        let evidence =
+            GroupEvidence::new(group, self.controller.heartbeats.lock().of(&key.name, now));
         let master = &evidence.of(group, group.master()?)?.beat;
         let can_hand_over = master.is_callable && successor(group, &evidence).is_some();
         (can_hand_over && master.address == address).then_some(group.master_epoch)

@@ -2,14 +2,14 @@
 //! as soon as any replica has applied it, also where no replica may call them.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use signpost_api::GroupRoles;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::mutex::lock;
 use crate::reads::{Consistency, ReadOptions};
 use crate::routes::RouteTables;
 use crate::routes::command::BrokerName;
@@ -62,7 +62,7 @@ impl NameService {
     ) -> GroupRoles {
         let waiters = &self.controller.role_waiters;
         let mut changes = {
-            let mut by_name = lock(&waiters.by_name);
+            let mut by_name = waiters.by_name.lock();
             let now = roles_in(&self.reads.view_unchecked().tables, name);
             if known != Some(&now) {
                 return now;
@@ -81,7 +81,7 @@ impl NameService {
         let waiters = &self.controller.role_waiters;
         loop {
             let (applied, groups) = {
-                let mut by_name = lock(&waiters.by_name);
+                let mut by_name = waiters.by_name.lock();
                 let view = self.reads.view_unchecked();
                 by_name.retain(|_, changes| changes.receiver_count() > 0);
                 for (name, changes) in &*by_name {

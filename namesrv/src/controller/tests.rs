@@ -414,7 +414,7 @@ async fn a_leader_elects_nobody_in_a_new_term_until_it_has_caught_up() {
         sleep(follows_for).await;
         scene.log.begin_term(3, 1);
         let controller = &scene.service.controller;
-        controller.heartbeats().set_unregistered("a", "a-1:10911", Some(controller.now()));
+        controller.heartbeats.lock().set_unregistered("a", "a-1:10911", Some(controller.now()));
         sleep(5 * SECOND).await;
         assert_eq!(master(), Some(1), "it has followed for {follows_for:?}");
         scene.log.set_rounds(Rounds::Confirm);

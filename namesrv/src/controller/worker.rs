@@ -12,7 +12,6 @@ use super::evidence::GroupEvidence;
 use super::notices::Notices;
 use super::troubles::Troubles;
 use crate::log::{Role, Status};
-use crate::mutex::lock;
 use crate::routes::RegistrationEvent::{Began, Unregistered};
 use crate::routes::command::RouteCommand;
 use crate::routes::group::Group;
@@ -74,7 +73,7 @@ impl NameService {
                 Ok(Ok(change)) if matches!(change.what, Began | Unregistered) => {
                     let at = (change.what == Unregistered).then_some(now);
                     let (name, address) = (&change.key.name, &change.address);
-                    if controller.heartbeats().set_unregistered(name, address, at) {
+                    if controller.heartbeats.lock().set_unregistered(name, address, at) {
                         controller.news.notify_one();
                     }
                 }
@@ -84,10 +83,10 @@ impl NameService {
             }
             if now >= swept + SWEEP_INTERVAL {
                 let view = self.reads.view_unchecked();
-                controller.heartbeats().sweep(now, |name, beat| {
+                controller.heartbeats.lock().sweep(now, |name, beat| {
                     view.tables.group(name).is_some_and(|group| group.is_at(beat.id, &beat.address))
                 });
-                let mut memory = lock(&controller.memory);
+                let mut memory = controller.memory.lock();
                 memory.last_heard.retain(|name, _| view.tables.group(name).is_some());
                 swept = now;
             }
@@ -111,7 +110,8 @@ impl NameService {
             let (mut notices, mut pause) = (Notices::default(), FIRST_PAUSE);
             let (mut last_inputs, mut calm_until) = (None, Instant::now());
             while still_leads(&status.borrow()) {
-                let inputs = Some((self.reads.applied(), self.controller.heartbeats().revision));
+                let inputs =
+                    Some((self.reads.applied(), self.controller.heartbeats.lock().revision));
                 if inputs == last_inputs && Instant::now() < calm_until {
                     troubles.follow(self, &[]);
                 } else {
@@ -163,7 +163,7 @@ impl NameService {
     /// this replica has heard leaves a doubt already that all is well with the group.
     fn calm_for(&self, name: &str, group: &Group) -> Option<Duration> {
         let now = self.controller.now();
-        let evidence = GroupEvidence::new(group, self.controller.heartbeats().of(name, now));
+        let evidence = GroupEvidence::new(group, self.controller.heartbeats.lock().of(name, now));
         let master = evidence.of(group, group.master()?).filter(|heard| heard.is_alive())?;
         let is_well = group.preferred.is_none_or(|id| group.master() == Some(id))
             && !evidence.has_lost_messages(group, master.beat.id)

@@ -11,10 +11,11 @@ pub mod stock_broker;
 
 use std::collections::BTreeMap;
 use std::future::ready;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 use signpost_raft::machine::{Index, Machine, NodeId, Term};
 use signpost_raft::replica::CallHandler;
 use tokio::sync::{Notify, oneshot, watch};
@@ -31,7 +32,6 @@ use crate::log::{
     ProposeFuture, ReadError, Role, Round, RoundFuture, Status,
 };
 use crate::machine::RouteMachine;
-use crate::mutex::lock;
 use crate::node::Assembly;
 use crate::routes::command::{RouteCommand, RouteOutcome};
 use crate::service::NameService;
@@ -138,13 +138,9 @@ impl FakeLog {
         (log, service)
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
-        lock(&self.state)
-    }
-
     /// Appends and publishes an entry without a command.
     pub fn append_blank(&self) -> Index {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.last_index += 1;
         let index = state.last_index;
         state.machine.publish(index);
@@ -153,7 +149,7 @@ impl FakeLog {
 
     /// Appends, applies and publishes a command, whoever proposed it.
     pub fn apply(&self, command: RouteCommand) -> Applied<RouteOutcome> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.last_index += 1;
         let index = state.last_index;
         let outcome = state.machine.apply(index, command);
@@ -177,31 +173,31 @@ impl FakeLog {
     }
 
     pub fn set_rounds(&self, rounds: Rounds) {
-        self.lock().rounds = rounds;
+        self.state.lock().rounds = rounds;
         self.changed.notify_waiters();
     }
 
     pub fn set_proposals(&self, proposals: Proposals) {
-        self.lock().proposals = proposals;
+        self.state.lock().proposals = proposals;
     }
 
     pub fn set_calls(&self, calls: Calls) {
-        self.lock().calls = calls;
+        self.state.lock().calls = calls;
     }
 
     /// Sends calls to this replica, whichever they are for.
     pub fn set_peer(&self, peer: Arc<dyn CallHandler>) {
-        self.lock().peer = Some(peer);
+        self.state.lock().peer = Some(peer);
     }
 
     /// Sends the calls for replica `to` to this one.
     pub fn set_peer_of(&self, to: NodeId, peer: Arc<dyn CallHandler>) {
-        self.lock().peers.insert(to, peer);
+        self.state.lock().peers.insert(to, peer);
     }
 
     /// How many proposals are held.
     pub fn held(&self) -> usize {
-        self.lock().held.len()
+        self.state.lock().held.len()
     }
 
     /// Decides the proposal that has been held longest. `false` means that none is held.
@@ -214,7 +210,7 @@ impl FakeLog {
         if self.held() <= place {
             return false;
         }
-        let (command, reply) = self.lock().held.remove(place);
+        let (command, reply) = self.state.lock().held.remove(place);
         let outcome = match decision {
             Decision::Apply => Ok(self.apply(command)),
             Decision::Fail(error) => Err(error),
@@ -226,7 +222,7 @@ impl FakeLog {
 
     /// All commands that were proposed, in order.
     pub fn proposed(&self) -> Vec<RouteCommand> {
-        self.lock().proposed.clone()
+        self.state.lock().proposed.clone()
     }
 
     /// How many of them are expiries.
@@ -235,12 +231,12 @@ impl FakeLog {
     }
 
     pub fn last_index(&self) -> Index {
-        self.lock().last_index
+        self.state.lock().last_index
     }
 
     /// The digest of the tables.
     pub fn digest(&self) -> u128 {
-        self.lock().machine.digest()
+        self.state.lock().machine.digest()
     }
 
     async fn confirm(&self, deadline: Instant) -> Result<Round, ReadError> {
@@ -251,7 +247,7 @@ impl FakeLog {
         self.status.borrow().leader.ok_or(ReadError::NoLeader)?;
         loop {
             let changed = self.changed.notified();
-            let rounds = self.lock().rounds;
+            let rounds = self.state.lock().rounds;
             match rounds {
                 Rounds::Confirm => break,
                 Rounds::Fail(error) => return Err(error),
@@ -266,7 +262,7 @@ impl FakeLog {
         }
         let status = self.status.borrow();
         let leader = status.leader.ok_or(ReadError::NoLeader)?;
-        let index = self.lock().last_index;
+        let index = self.state.lock().last_index;
         Ok(Round { index, term: status.term, leader, started, ended: Instant::now() })
     }
 
@@ -300,13 +296,13 @@ impl Log for FakeLog {
         if leader != Some(self.status.borrow().node_id) {
             return Box::pin(ready(Err(ProposeError::NotLeader { leader })));
         }
-        self.lock().proposed.push(command.clone());
-        let proposals = self.lock().proposals;
+        self.state.lock().proposed.push(command.clone());
+        let proposals = self.state.lock().proposals;
         let outcome = match proposals {
             Proposals::Apply => Ok(self.apply(command)),
             Proposals::Hold => {
                 let (reply, decided) = oneshot::channel();
-                self.lock().held.push((command, reply));
+                self.state.lock().held.push((command, reply));
                 return Box::pin(async { decided.await.unwrap_or(Err(ProposeError::Unknown)) });
             }
             Proposals::Overload => Err(ProposeError::Overloaded),
@@ -345,7 +341,7 @@ impl Log for FakeLog {
         deadline: Instant,
     ) -> BoxFuture<'_, Result<Vec<u8>, CallError>> {
         let from = self.status.borrow().node_id;
-        let state = self.lock();
+        let state = self.state.lock();
         let (calls, peer) = (state.calls, state.peers.get(&to).or(state.peer.as_ref()).cloned());
         Box::pin(async move {
             let unreachable = || CallError::NotSent("connection refused".into());

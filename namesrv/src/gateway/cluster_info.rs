@@ -1,15 +1,15 @@
 //! All brokers and clusters (106). Every broker of 5.x asks for them every 5 s, so the answer is written once
 //! after each change, and not for each request. Source: RocketMQ 5.3.3 `RouteInfoManager.getAllClusterInfo`.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use signpost_remoting::RemotingCommand;
 use signpost_remoting::body::{BrokerData, ClusterInfo, STANDARD_JSON_VERSION, json};
 
 use super::reading::Needed::NoTopic;
 use super::{Handled, Shared, done};
-use crate::mutex::lock;
 use crate::routes::{BrokerRow, KnownBrokers, Name, RouteTables};
 
 /// The answers for the brokers that were registered at the last request.
@@ -33,7 +33,7 @@ pub(super) fn answer(shared: &Arc<Shared>, request: RemotingCommand) -> Handled 
 impl ClusterInfoCache {
     /// Requests that arrive while an answer is written wait for it, which is faster than writing it again.
     fn answer(&self, tables: &RouteTables, is_legacy: bool) -> Bytes {
-        let mut written = lock(&self.0);
+        let mut written = self.0.lock();
         written.take_if(|written| !tables.has_only(&written.of));
         let unwritten = || CachedAnswers { of: tables.known_brokers(), answers: [None, None] };
         let answer = &mut written.get_or_insert_with(unwritten).answers[usize::from(is_legacy)];

@@ -1,15 +1,15 @@
 //! Slots for connections. When all are taken, a few more connections are accepted for one request each: requests of
 //! health checks and operators and the heartbeats of leases are answered, others only if a slot becomes free soon.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 use tokio::time::timeout;
 
 use crate::log_limit::LogLimit;
-use crate::mutex::lock;
 
 /// Connections that are accepted when all slots are taken.
 const EXTRA: usize = 64;
@@ -101,7 +101,7 @@ impl ConnectionSlot {
     }
 
     fn become_regular(&self, permit: OwnedSemaphorePermit) {
-        *lock(&self.permit) = permit;
+        *self.permit.lock() = permit;
         self.is_extra.store(false, Ordering::Relaxed);
     }
 

@@ -40,12 +40,13 @@ mod server;
 mod token;
 mod topics;
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use axum::extract::{Request, State};
 use axum::http::Method;
 use axum::response::Response;
 use axum::routing::{MethodFilter, MethodRouter, on};
+use parking_lot::Mutex;
 use serde::Serialize;
 use signpost_raft::machine::Index;
 use tokio::time::Instant;

@@ -12,7 +12,6 @@ use super::problem::{HttpError, HttpResult};
 use super::request::ApiRequest;
 use crate::errors::{ServiceError, Unavailable};
 use crate::log::{Status, removed};
-use crate::mutex::lock;
 
 /// A replica that has not caught up since its start is not ready for so long, if no leader is known. Then it serves
 /// what it has.
@@ -30,7 +29,7 @@ pub(super) async fn ready(mut request: ApiRequest) -> HttpResult {
     let api = &request.api;
     let status = api.service.status();
     let leaderless = {
-        let mut since = lock(&api.leaderless);
+        let mut since = api.leaderless.lock();
         *since = status.leader.is_none().then(|| since.unwrap_or_else(Instant::now));
         since.map_or(Duration::ZERO, |since| since.elapsed())
     };

@@ -17,7 +17,6 @@ use crate::access::ACCESS_VERSION;
 use crate::alarms::MASS_EXPIRY;
 use crate::log::{ProposeError, Role, Round};
 use crate::machine::wall_clock_ms;
-use crate::mutex::lock;
 use crate::routes::command::{BrokerKey, Expire, ExpiryCause, RouteCommand, RouteOutcome};
 
 /// The longest pause between two scans. A silent broker must be removed within ttl + 2 s (docs/GUARANTEES.md, claim 8).
@@ -59,7 +58,7 @@ impl Lessor {
         let is_leader = self.log.status().role == Role::Leader;
         let round =
             if is_leader { self.rounds.confirm_without_limit(deadline).await.ok() } else { None };
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         let state = &mut *state;
         if !is_leader {
             state.brake.rearm();
@@ -91,7 +90,7 @@ impl Lessor {
         checked: impl Iterator<Item = (&'b BrokerKey, Index, bool)>,
         due: Vec<(BrokerKey, Index)>,
     ) -> Vec<(BrokerKey, Index)> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         if !self.note_round_locked(&mut state, round, Instant::now()) {
             return Vec::new();
         }
@@ -151,7 +150,7 @@ impl Lessor {
                 "an expiry was refused: the registration has a newer epoch or is gone"
             );
         }
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         let state = &mut *state;
         let outcome = match proposed {
             // This replica may have lost the leadership. The expiry counts as undecided until a later round shows
@@ -174,7 +173,7 @@ impl Lessor {
     /// Releases the brake and clears its alarm, at an operator's request. Returns false if the brake did not hold and
     /// there was no alarm.
     pub(crate) fn release_brake(&self) -> bool {
-        let released = lock(&self.state).brake.release();
+        let released = self.state.lock().brake.release();
         let cleared = self.alarms.clear(MASS_EXPIRY);
         if released {
             tracing::warn!("the mass-expiry brake was released by an operator");

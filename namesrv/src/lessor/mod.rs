@@ -21,10 +21,11 @@ mod planted;
 mod repeats;
 mod state;
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use signpost_raft::machine::{Index, NodeId};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
@@ -39,7 +40,6 @@ use crate::config::{NodeConfig, Timings};
 use crate::errors::{ServiceError, Unavailable};
 use crate::log::{Log, ReadRounds, Round};
 use crate::machine::PublishedTables;
-use crate::mutex::lock;
 use crate::routes::changes::Changes;
 use crate::routes::command::BrokerKey;
 use crate::routes::tables::RouteTables;
@@ -150,7 +150,7 @@ impl Lessor {
         if round.leader != self.node_id {
             return Err(Unavailable::NotLeader { leader: Some(round.leader) }.into());
         }
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         let now = Instant::now();
         if !self.note_round_locked(&mut state, round, now) {
             return Ok(RenewalOutcome::Outdated);
@@ -184,7 +184,7 @@ impl Lessor {
     ) -> Result<(), ServiceError> {
         loop {
             let outcome = {
-                let mut state = lock(&self.state);
+                let mut state = self.state.lock();
                 let view = self.published.load();
                 let live = view.tables.registration(key).filter(|live| live.epoch >= epoch);
                 let Some(live) = live else {
@@ -205,7 +205,7 @@ impl Lessor {
 
     /// Notes a round that was confirmed in the background.
     pub(crate) fn note_round(&self, round: &Round) {
-        self.note_round_locked(&mut lock(&self.state), round, Instant::now());
+        self.note_round_locked(&mut self.state.lock(), round, Instant::now());
     }
 
     /// Notes a confirmed round. Returns false if the round confirms another leader or belongs to an earlier term.
@@ -248,7 +248,7 @@ impl Lessor {
         if changes.registrations.is_empty() && !changes.everything {
             return;
         }
-        lock(&self.state).observe(changes, tables, Instant::now());
+        self.state.lock().observe(changes, tables, Instant::now());
     }
 
     /// The time between two rounds of the leader: the configured one, but at most 1 s and 1/8 of the shortest ttl.
@@ -257,19 +257,19 @@ impl Lessor {
     }
 
     fn ttl_min(&self) -> Duration {
-        lock(&self.state).leases.ttl_min().unwrap_or(self.timings.lease_ttl)
+        self.state.lock().leases.ttl_min().unwrap_or(self.timings.lease_ttl)
     }
 
     /// How many milliseconds are left of the leases of these brokers. Only the leader knows that.
     pub(crate) fn left_ms(&self, keys: &[BrokerKey]) -> Vec<Option<u64>> {
-        let (state, now) = (lock(&self.state), Instant::now());
+        let (state, now) = (self.state.lock(), Instant::now());
         let left = |key| u64::try_from(state.leases.left(key, now)?.as_millis()).ok();
         keys.iter().map(left).collect()
     }
 
     /// The number of leases, and whether the brake holds.
     pub(crate) fn gauges(&self) -> (usize, bool) {
-        let state = lock(&self.state);
+        let state = self.state.lock();
         (state.leases.len(), state.brake.holds())
     }
 }

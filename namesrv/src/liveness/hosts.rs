@@ -10,7 +10,6 @@ use tokio::time::Instant;
 use super::address::{host_of, is_same_host_for_all_replicas};
 use super::connections::ConnectionId;
 use super::evidence::Dialled;
-use crate::mutex::lock;
 use crate::routes::command::{BrokerKey, Register};
 use crate::service::NameService;
 use crate::service::request::Request;
@@ -27,7 +26,7 @@ impl NameService {
     pub(crate) fn record_broker_host(&self, key: &BrokerKey, host: Option<IpAddr>) {
         let Some(host) = host else { return };
         let view = self.published.load();
-        let mut hosts = lock(&self.liveness.hosts);
+        let mut hosts = self.liveness.hosts.lock();
         if hosts.get(key) == Some(&host) {
             return;
         }

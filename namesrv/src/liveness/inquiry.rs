@@ -43,17 +43,18 @@ impl NameService {
     pub(crate) async fn run_inquiries(self: Arc<Self>) {
         loop {
             let woken = self.liveness.wake_inquiry.notified();
-            let due = self.liveness.disconnected().next_due();
+            let due = self.liveness.disconnected.lock().next_due();
             match due {
                 None => woken.await,
                 Some(due) if due > Instant::now() => timeout_at(due, woken).await.unwrap_or(()),
                 Some(_) if self.log.status().role == Role::Leader => {
                     // This runs on a task of its own, so that hosts which do not answer delay no other inquiry.
-                    let brokers = self.liveness.disconnected().take(BROKERS_MAX, Instant::now());
+                    let brokers =
+                        self.liveness.disconnected.lock().take(BROKERS_MAX, Instant::now());
                     self.spawn(Arc::clone(&self).inquire(brokers));
                 }
                 // The replicas report to the new leader.
-                Some(_) => self.liveness.disconnected().clear(),
+                Some(_) => self.liveness.disconnected.lock().clear(),
             }
         }
     }
@@ -65,12 +66,12 @@ impl NameService {
         let round = self.rounds.confirm_without_limit(Instant::now() + ROUND_TIMEOUT).await;
         match round {
             Ok(round) if round.leader == self.config.node_id => {
-                self.liveness.disconnected().set_term(round.term);
+                self.liveness.disconnected.lock().set_term(round.term);
                 let suspects = self.gather(self.suspects(&brokers)).await;
                 self.conclude(&round, &brokers, suspects);
             }
             _ => {
-                let (mut disconnected, now) = (self.liveness.disconnected(), Instant::now());
+                let (mut disconnected, now) = (self.liveness.disconnected.lock(), Instant::now());
                 brokers.iter().for_each(|(key, _)| disconnected.retry_undecided(key, now));
             }
         }
@@ -82,11 +83,12 @@ impl NameService {
         let now = Instant::now();
         let judge = |suspect: Suspect| {
             if let Some(heard) = suspect.heard {
-                self.liveness.disconnected().heard(&suspect.key, heard);
+                self.liveness.disconnected.lock().heard(&suspect.key, heard);
             }
             let judgement = super::planted::judge(&suspect.evidence);
             if let Some(closed) = suspect.last_closed().filter(|_| judgement == Judgement::Gone) {
-                self.liveness.disconnected().closed(&suspect.key, suspect.evidence.epoch, closed);
+                let epoch = suspect.evidence.epoch;
+                self.liveness.disconnected.lock().closed(&suspect.key, epoch, closed);
             }
             tracing::debug!(
                 broker = %suspect.key.name, cluster = %suspect.key.cluster, id = suspect.key.id,
@@ -97,7 +99,7 @@ impl NameService {
         let judged: BTreeMap<BrokerKey, Judgement> = suspects.into_iter().map(judge).collect();
         let mut due = Vec::new();
         {
-            let mut disconnected = self.liveness.disconnected();
+            let mut disconnected = self.liveness.disconnected.lock();
             for (key, epoch) in brokers {
                 match judged.get(key) {
                     // It has another registration now, or a connection.
@@ -115,7 +117,7 @@ impl NameService {
         let is_gone = |key: &BrokerKey| judged.get(key) == Some(&Judgement::Gone);
         let gone = brokers.iter().map(|(key, epoch)| (key, *epoch, is_gone(key)));
         let ended = self.lessor.expire_ended_processes(round, gone, due.clone());
-        let mut disconnected = self.liveness.disconnected();
+        let mut disconnected = self.liveness.disconnected.lock();
         for broker @ (key, epoch) in &due {
             match ended.contains(broker) {
                 true => disconnected.remove(key, *epoch, round.started),

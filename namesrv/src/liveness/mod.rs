@@ -41,9 +41,10 @@ use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, RandomState};
 use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use signpost_raft::machine::Index;
 use signpost_raft::network::{Network, Tcp};
 use signpost_remoting::Network as Subnet;
@@ -56,7 +57,6 @@ use self::disconnected::Disconnected;
 use self::evidence::Dialled;
 use self::others::OtherReplicas;
 use crate::config::RemotingConfig;
-use crate::mutex::lock;
 use crate::routes::command::BrokerKey;
 
 /// How long a broker's host has to answer.
@@ -104,23 +104,19 @@ impl Liveness {
     }
 
     pub(crate) fn connections(&self) -> MutexGuard<'_, ConnectionTable> {
-        lock(&self.connections)
+        self.connections.lock()
     }
 
     /// If both are locked, the connections are locked first.
     pub(crate) fn others(&self) -> MutexGuard<'_, OtherReplicas> {
-        lock(&self.others)
-    }
-
-    fn disconnected(&self) -> MutexGuard<'_, Disconnected> {
-        lock(&self.disconnected)
+        self.others.lock()
     }
 
     /// Whether this replica may dial this broker at this host: see `address`.
     pub(crate) fn may_dial(&self, key: &BrokerKey, host: IpAddr) -> bool {
         self.connections().is_listen_host(key, host)
             || self.others().is_listen_host(key, host)
-            || lock(&self.hosts).get(key) == Some(&host)
+            || self.hosts.lock().get(key) == Some(&host)
             || address::is_within(&self.probe_networks, host)
     }
 

@@ -98,7 +98,7 @@ impl NameService {
         let view = self.published.load();
         let now = Instant::now();
         {
-            let mut disconnected = self.liveness.disconnected();
+            let mut disconnected = self.liveness.disconnected.lock();
             disconnected.set_term(round.term);
             let mut is_indirect = false;
             for (key, renewed) in brokers {

@@ -2,15 +2,15 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, OwnedSemaphorePermit};
 
 use crate::concurrency_limit::ConcurrencyLimit;
 use crate::errors::ServiceError;
-use crate::mutex::lock;
 use crate::routes::command::Topic;
 
 /// How many topics are looked at before other tasks may run.
@@ -78,7 +78,7 @@ impl Waiters {
         let places = self.places.acquire_many(topics.len())?;
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         let signal = Arc::new(Signal::default());
-        let mut by_topic = lock(&self.by_topic);
+        let mut by_topic = self.by_topic.lock();
         for topic in topics {
             by_topic.entry(topic.clone()).or_default().insert(id, Arc::clone(&signal));
         }
@@ -93,7 +93,7 @@ impl Waiters {
 
     /// Wakes the reads that wait for one of these topics.
     pub(crate) fn wake<'t>(self: &Arc<Self>, topics: impl IntoIterator<Item = &'t str>) {
-        let by_topic = lock(&self.by_topic);
+        let by_topic = self.by_topic.lock();
         let signals = topics.into_iter().filter_map(|topic| by_topic.get(topic));
         self.enqueue(signals.flat_map(Signals::values));
     }
@@ -104,7 +104,7 @@ impl Waiters {
         let mut after: Bound<Topic> = Bound::Unbounded;
         loop {
             let last = {
-                let by_topic = lock(&self.by_topic);
+                let by_topic = self.by_topic.lock();
                 let part = by_topic.range((after, Bound::Unbounded));
                 let part: Vec<_> = part.take(TOPICS_AT_ONCE).collect();
                 let changed = part.iter().filter(|(topic, _)| has_changed(topic));
@@ -120,7 +120,7 @@ impl Waiters {
     /// If thousands of reads were woken at once, they would delay all other tasks, including Raft's heartbeats. So they
     /// are woken in portions, and other tasks run after each.
     fn enqueue<'s>(self: &Arc<Self>, signals: impl Iterator<Item = &'s Arc<Signal>>) {
-        let mut queue = lock(&self.to_wake);
+        let mut queue = self.to_wake.lock();
         let is_working = !queue.is_empty();
         // A read that is queued already will look at the tables that are published by now.
         let is_new = |signal: &&Arc<Signal>| !signal.is_queued.swap(true, Ordering::Relaxed);
@@ -138,7 +138,7 @@ impl Waiters {
     async fn work(self: Arc<Self>) {
         loop {
             {
-                let mut queue = lock(&self.to_wake);
+                let mut queue = self.to_wake.lock();
                 let portion = queue.len().min(PORTION);
                 queue.drain(..portion).for_each(|signal| signal.send());
                 if queue.is_empty() {
@@ -159,7 +159,7 @@ impl Waiter<'_> {
 
 impl Drop for Waiter<'_> {
     fn drop(&mut self) {
-        let mut by_topic = lock(&self.waiters.by_topic);
+        let mut by_topic = self.waiters.by_topic.lock();
         for topic in self.topics {
             if let Some(signals) = by_topic.get_mut(topic) {
                 signals.remove(&self.id);
@@ -198,7 +198,7 @@ mod tests {
         waiters.wake_where(|_| true).await;
         assert!(is_woken(&of_t).await && is_woken(&of_u).await);
         drop((of_t, of_u));
-        assert!(waiters.count() == 0 && lock(&waiters.by_topic).is_empty());
+        assert!(waiters.count() == 0 && waiters.by_topic.lock().is_empty());
     }
 
     #[tokio::test(start_paused = true)]
@@ -227,6 +227,6 @@ mod tests {
             steps += 1;
             assert!(steps < 1_000, "only {seen} were woken");
         }
-        assert!(lock(&waiters.to_wake).is_empty());
+        assert!(waiters.to_wake.lock().is_empty());
     }
 }

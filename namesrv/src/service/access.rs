@@ -3,9 +3,10 @@
 
 use std::borrow::Cow;
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 
+use parking_lot::Mutex;
 use signpost_remoting::SigningKey;
 use tokio::time::Instant;
 
@@ -19,7 +20,6 @@ use crate::answers::ReplicaAccess;
 use crate::errors::{ServiceError, Unavailable};
 use crate::log_limit::LogLimit;
 use crate::machine::PublishedTables;
-use crate::mutex::lock;
 
 /// What one replica has for access control.
 pub(crate) struct AccessControl {
@@ -138,7 +138,7 @@ impl AccessControl {
         // This list shows which calls would fail once the rules are enforced. `AdminAlways` is enforced already.
         if *need != Need::AdminAlways {
             let key = (identity.clone(), address, call.to_owned());
-            let mut refused = lock(&self.refused);
+            let mut refused = self.refused.lock();
             refused.note(key, Instant::now(), || denial.explain(identity, call));
         }
         if is_enforced { Err(refusal(identity, need, call, &denial)) } else { Ok(()) }
@@ -160,7 +160,7 @@ impl AccessControl {
 
     /// What this replica alone knows. `forget`: it forgets the refused calls.
     pub(super) fn report(&self, forget: bool) -> ReplicaAccess {
-        let mut refused = lock(&self.refused);
+        let mut refused = self.refused.lock();
         let calls = refused.list(Instant::now());
         if forget {
             refused.clear();

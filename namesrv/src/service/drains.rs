@@ -5,9 +5,10 @@
 //! the outage at most.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use signpost_raft::blocking::run_blocking;
 use signpost_raft::machine::Index;
 use tokio::time::{Instant, sleep};
@@ -17,7 +18,6 @@ use crate::access::Caller;
 use crate::answers::{Written, name_some};
 use crate::errors::{ServiceError, Unavailable};
 use crate::log::Role;
-use crate::mutex::lock;
 use crate::routes::command::{BrokerName, DrainChange, Name, RouteCommand};
 use crate::routes::{Drain, RouteTables};
 use crate::topics::is_of_brokers;
@@ -39,7 +39,7 @@ pub(crate) struct DrainClocks {
 impl DrainClocks {
     /// How long ago a drain was counted, or this replica has first seen that.
     fn age(&self, drain: &Drain) -> Duration {
-        lock(&self.counted).entry(drain.counted).or_insert_with(Instant::now).elapsed()
+        self.counted.lock().entry(drain.counted).or_insert_with(Instant::now).elapsed()
     }
 
     /// How long a drain will still last.
@@ -83,7 +83,7 @@ impl NameService {
                 .collect();
             let applied = view.applied;
             drop(view);
-            lock(&self.drains.counted).retain(|at, _| *at > applied || drains.contains_key(at));
+            self.drains.counted.lock().retain(|at, _| *at > applied || drains.contains_key(at));
             for (broker, drain) in drains.into_values() {
                 let is_due =
                     self.drains.left(&drain).is_zero() || self.drains.age(&drain) >= COUNT_INTERVAL;
@@ -102,7 +102,7 @@ impl NameService {
         let command = RouteCommand::ChangeDrain { broker, change };
         let deadline = now + self.config.timings.call_timeout;
         match self.proposals.write(&self.own_caller("count-drain"), command, deadline).await {
-            Ok(written) => drop(lock(&self.drains.counted).insert(written.index, now)),
+            Ok(written) => drop(self.drains.counted.lock().insert(written.index, now)),
             Err(error) => tracing::debug!(%error, "the time of a drain was not written down"),
         }
     }

@@ -1,14 +1,14 @@
 //! The signing secrets of the access table in plain text, in the memory of one replica.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use parking_lot::Mutex;
 use signpost_remoting::{RemotingCommand, SigningKey};
 
 use crate::access::{AccessTable, BrokersKey, SealedSecret, Secret, SecretsKey};
 use crate::errors::{ServiceError, Unavailable};
-use crate::mutex::lock;
 
 /// Decrypts signing secrets, and keeps the keys that are made of them. Doing that for each request would cost as much as
 /// the request.
@@ -41,7 +41,7 @@ impl SigningSecrets {
 
     /// Decrypts the secrets of the latest table.
     pub(super) fn update(&self, latest: impl FnOnce() -> Arc<AccessTable>) {
-        let _decrypting = lock(&self.decrypting);
+        let _decrypting = self.decrypting.lock();
         self.decrypted.store(Arc::new(self.decrypt_all(latest())));
     }
 

@@ -20,7 +20,6 @@ use crate::access::Caller;
 use crate::answers::Written;
 use crate::errors::{ServiceError, Unavailable};
 use crate::keyed_locks::KeyGuard;
-use crate::mutex::lock;
 use crate::routes::command::{BrokerName, Protocol, RouteCommand, Topic};
 use crate::service::NameService;
 
@@ -44,7 +43,7 @@ pub(super) struct LockedTopic<'s> {
 
 impl Drop for LockedTopic<'_> {
     fn drop(&mut self) {
-        lock(&self.service.topics.overrides).remove(self.topic);
+        self.service.topics.overrides.lock().remove(self.topic);
     }
 }
 
@@ -77,7 +76,7 @@ impl<'s> LockedTopic<'s> {
 
     /// Overrides whether the topic is accepted in the registrations of this broker.
     pub(super) fn set_override(&self, broker: &BrokerName, rule: TopicOverride) {
-        let mut overrides = lock(&self.service.topics.overrides);
+        let mut overrides = self.service.topics.overrides.lock();
         overrides.entry(self.topic.clone()).or_default().insert(broker.clone(), rule);
     }
 

@@ -40,14 +40,13 @@ mod tests;
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Mutex;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use signpost_remoting::Client;
 use tokio::time::Instant;
 
 use crate::keyed_locks::KeyedLocks;
-use crate::mutex::lock;
 use crate::routes::RouteTables;
 use crate::routes::command::{BrokerName, Patch, Register, Topic};
 
@@ -135,7 +134,7 @@ impl Topics {
     }
 
     fn note_listed(&self, broker: &BrokerName, topics: &BTreeSet<Topic>) {
-        let (mut last_registered, now) = (lock(&self.last_registered), Instant::now());
+        let (mut last_registered, now) = (self.last_registered.lock(), Instant::now());
         if last_registered.len() + topics.len() > LISTED_MAX {
             last_registered.retain(|_, last| now < *last + LISTED_FOR);
         }
@@ -145,7 +144,7 @@ impl Topics {
     /// Whether this broker has left the deleted topic out of its registrations for [`LISTED_FOR`], or is not known to
     /// have registered it at all. Then the broker no longer has the topic.
     fn is_unlisted(&self, broker: &BrokerName, topic: &Topic) -> bool {
-        let last = lock(&self.last_registered).get(&(topic.clone(), broker.clone())).copied();
+        let last = self.last_registered.lock().get(&(topic.clone(), broker.clone())).copied();
         last.is_none_or(|last| last + LISTED_FOR <= Instant::now())
     }
 
@@ -163,7 +162,7 @@ impl Topics {
                 deleted.insert(topic.to_owned());
             }
         }
-        for (topic, by_broker) in &*lock(&self.overrides) {
+        for (topic, by_broker) in &*self.overrides.lock() {
             match by_broker.get(broker).filter(|_| lists(topic)) {
                 Some(TopicOverride::Accepted) => deleted.remove(topic),
                 Some(TopicOverride::IgnoredIfCallable) if !can_receive_deletions => continue,

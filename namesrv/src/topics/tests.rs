@@ -1,10 +1,11 @@
 //! Changes reach brokers that listen on loopback, or wait for them.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use parking_lot::Mutex;
 use signpost_remoting::{
     Connection, Handler, RemotingCommand, Reply, ServerLimits, SigningKey, request, response, serve,
 };
@@ -56,7 +57,7 @@ impl Handler for Broker {
             log.apply(command.clone());
             log.begin_term(3, 1);
         }
-        self.asked.lock().unwrap().push((asked.code, topic, field("writeQueueNums")));
+        self.asked.lock().push((asked.code, topic, field("writeQueueNums")));
         Reply::Now(match (asked.code, self.fails) {
             (request::GET_TOPIC_CONFIG, _) => RemotingCommand::response(self.lookup_code),
             (_, Some(remark)) => RemotingCommand::error(response::SYSTEM_ERROR, remark),
@@ -129,7 +130,7 @@ async fn listen(at: &str, broker: Broker) -> (SocketAddr, Arc<Broker>) {
 }
 
 fn asked(broker: &Broker) -> Vec<Asked> {
-    std::mem::take(&mut *broker.asked.lock().unwrap())
+    std::mem::take(&mut *broker.asked.lock())
 }
 
 fn created(topic: &str, write_queues: u32) -> Asked {

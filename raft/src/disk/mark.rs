@@ -12,12 +12,12 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, Read as _};
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bytes::Buf as _;
+use parking_lot::Mutex;
 
 use super::{MARK_BYTES_MAX, invalid_data};
-use crate::lock;
 
 const BLOCK_BYTES: u64 = 4096;
 const SLOTS: u64 = 2;
@@ -62,11 +62,11 @@ impl MarkFile {
     }
 
     pub(super) fn get(&self) -> Option<Vec<u8>> {
-        lock(&self.last).as_ref().map(|(_, mark)| mark.clone())
+        self.last.lock().as_ref().map(|(_, mark)| mark.clone())
     }
 
     pub(super) fn put(&self, mark: &[u8]) -> io::Result<()> {
-        let mut last = lock(&self.last);
+        let mut last = self.last.lock();
         let sequence = last.as_ref().map_or(0, |(sequence, _)| *sequence) + 1;
         let length = u16::try_from(mark.len()).map_err(io::Error::other)?;
         let mut slot = vec![0; 4];

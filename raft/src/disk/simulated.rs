@@ -6,13 +6,14 @@ mod crash;
 
 use std::io;
 use std::ops::RangeInclusive;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
+
+use parking_lot::{Mutex, MutexGuard};
 
 pub use self::crash::Loss;
 use self::crash::{Marks, StoredRows, Write, next, perform, survivors};
 use super::{Disk, DiskFuture, KeyRange, Row, Table, check_mark, check_value};
-use crate::lock;
 
 /// One step in the life of a recorded disk.
 #[derive(Debug, Clone)]
@@ -67,7 +68,7 @@ impl SimulatedDisk {
     #[must_use]
     pub fn recording(seed: u64) -> SimulatedDisk {
         let disk = SimulatedDisk::new(seed);
-        disk.state().history = Some(Vec::new());
+        disk.state.lock().history = Some(Vec::new());
         disk
     }
 
@@ -83,7 +84,7 @@ impl SimulatedDisk {
     /// from now on.
     #[must_use]
     pub fn crash(&self, loss: Loss) -> SimulatedDisk {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.crashed = true;
         let mut chance = next(&mut state.seed);
         let rows = survivors(state.durable.clone(), &state.unsynced, loss, &mut chance);
@@ -93,14 +94,14 @@ impl SimulatedDisk {
     /// The number of steps (writes, marks and completed syncs) recorded so far.
     #[must_use]
     pub fn steps(&self) -> usize {
-        self.state().history.as_ref().map_or(0, Vec::len)
+        self.state.lock().history.as_ref().map_or(0, Vec::len)
     }
 
     /// The disk as a crash after the first `steps` steps would have left it; `seed` decides what
     /// is left to chance. Only of a disk that is [recording](SimulatedDisk::recording).
     #[must_use]
     pub fn image_at(&self, steps: usize, loss: Loss, seed: u64) -> SimulatedDisk {
-        let state = self.state();
+        let state = self.state.lock();
         let history = state.history.as_deref().unwrap_or_default();
         let (mut writes, mut synced, mut marks) = (Vec::new(), 0, Marks::default());
         for step in history.iter().take(steps) {
@@ -122,42 +123,42 @@ impl SimulatedDisk {
     /// A copy of the disk as the end of the process would leave it, all that it was told included.
     #[must_use]
     pub fn image(&self) -> SimulatedDisk {
-        let state = self.state();
+        let state = self.state.lock();
         SimulatedDisk::from_parts(state.seed, state.rows.clone(), state.marks.now().cloned())
     }
 
     /// Lets the `nth` write from now on fail (1 is the next).
     pub fn fail_write(&self, nth: u64) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.failing_write = Some(state.tried + nth);
     }
 
     /// Lets the `nth` sync from now on fail (1 is the next). What it should have made durable never
     /// will be, whatever a later sync says.
     pub fn fail_sync(&self, nth: u64) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.failing_sync = Some(state.syncs + nth);
     }
 
     /// Lets every put from now on panic, as a bug in a disk's code would.
     pub fn panic_at_puts(&self) {
-        self.state().panics = true;
+        self.state.lock().panics = true;
     }
 
     /// While this is on, each put into the log blocks its thread, as on a disk that is far behind. Not for simulations.
     pub fn block_log_puts(&self, blocks: bool) {
-        self.state().blocks_log_puts = blocks;
+        self.state.lock().blocks_log_puts = blocks;
     }
 
     /// Whether a put has been blocked.
     #[must_use]
     pub fn has_blocked(&self) -> bool {
-        self.state().has_blocked
+        self.state.lock().has_blocked
     }
 
     /// Lets writes and syncs work again that were to fail. What a failed sync has lost stays lost.
     pub fn heal(&self) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.failing_write = None;
         state.failing_sync = None;
         state.capacity_bytes = None;
@@ -166,29 +167,29 @@ impl SimulatedDisk {
     /// The number of writes and syncs that failed because a test asked for it, or because the disk was full.
     #[must_use]
     pub fn failures(&self) -> u64 {
-        self.state().failures
+        self.state.lock().failures
     }
 
     /// Bounds the bytes of all rows together; a write beyond it fails as on a full disk.
     pub fn set_capacity_bytes(&self, capacity_bytes: Option<u64>) {
-        self.state().capacity_bytes = capacity_bytes;
+        self.state.lock().capacity_bytes = capacity_bytes;
     }
 
     /// Lets every sync take a time from this range.
     pub fn set_sync_latency(&self, latency: Option<RangeInclusive<Duration>>) {
-        self.state().sync_latency = latency;
+        self.state.lock().sync_latency = latency;
     }
 
     /// The number of syncs that were asked for so far.
     #[must_use]
     pub fn syncs(&self) -> u64 {
-        self.state().syncs
+        self.state.lock().syncs
     }
 
     /// Every row there is, in order.
     #[must_use]
     pub fn rows(&self) -> Vec<(Table, Vec<u8>, Vec<u8>)> {
-        let state = self.state();
+        let state = self.state.lock();
         let rows = state.rows.iter();
         rows.map(|((table, key), value)| (*table, key.clone(), value.clone())).collect()
     }
@@ -196,12 +197,12 @@ impl SimulatedDisk {
     /// What no crash can take of a row.
     #[must_use]
     pub fn durable(&self, table: Table, key: &[u8]) -> Option<Vec<u8>> {
-        self.state().durable.get(&(table, key.to_vec())).cloned()
+        self.state.lock().durable.get(&(table, key.to_vec())).cloned()
     }
 
     /// Changes the bytes of a row behind the replica's back, durably.
     pub fn damage(&self, table: Table, key: &[u8], change: impl FnOnce(&mut Vec<u8>)) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let row = (table, key.to_vec());
         if let Some(value) = state.rows.get_mut(&row) {
             change(value);
@@ -210,12 +211,8 @@ impl SimulatedDisk {
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, DiskState> {
-        lock(&self.state)
-    }
-
     fn state_unless_crashed(&self) -> io::Result<MutexGuard<'_, DiskState>> {
-        let state = self.state();
+        let state = self.state.lock();
         if state.crashed { Err(io::Error::other("this disk has crashed")) } else { Ok(state) }
     }
 }
@@ -292,9 +289,9 @@ impl Disk for SimulatedDisk {
     }
 
     fn put(&self, table: Table, key: &[u8], value: &[u8]) -> io::Result<()> {
-        assert!(!self.state().panics, "a put panics (simulated)");
-        while table == Table::Log && self.state().blocks_log_puts {
-            self.state().has_blocked = true;
+        assert!(!self.state.lock().panics, "a put panics (simulated)");
+        while table == Table::Log && self.state.lock().blocks_log_puts {
+            self.state.lock().has_blocked = true;
             std::thread::sleep(Duration::from_millis(1));
         }
         check_value(value)?;
@@ -307,7 +304,7 @@ impl Disk for SimulatedDisk {
 
     fn sync(&self) -> DiskFuture<()> {
         let disk = self.clone();
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.syncs += 1;
         let number = state.syncs;
         let upto = state.writes;
@@ -332,7 +329,7 @@ impl Disk for SimulatedDisk {
     }
 
     fn mark(&self) -> Option<Vec<u8>> {
-        self.state().marks.now().cloned()
+        self.state.lock().marks.now().cloned()
     }
 
     fn put_mark(&self, mark: &[u8]) -> io::Result<()> {
@@ -346,7 +343,7 @@ impl Disk for SimulatedDisk {
 
     fn sync_mark(&self) -> DiskFuture<()> {
         let disk = self.clone();
-        let latency = self.state().next_sync_latency();
+        let latency = self.state.lock().next_sync_latency();
         Box::pin(async move {
             if let Some(latency) = latency {
                 tokio::time::sleep(latency).await;
@@ -359,7 +356,7 @@ impl Disk for SimulatedDisk {
     }
 
     fn size_bytes(&self) -> u64 {
-        self.state().used_bytes
+        self.state.lock().used_bytes
     }
 }
 

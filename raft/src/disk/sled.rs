@@ -24,11 +24,12 @@ use std::io;
 use std::iter::once;
 use std::ops::Bound;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Arc, Condvar, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 
 use itertools::EitherOrBoth::{self, Both, Left, Right};
 use itertools::{Itertools as _, merge_join_by};
+use parking_lot::{Condvar, Mutex};
 use tokio::task::spawn_blocking;
 
 use self::database::Sled;
@@ -38,7 +39,6 @@ use self::wal::Wal;
 use super::mark::MarkFile;
 use super::{Disk, DiskFuture, KeyRange, Row, Table, check_mark, check_value, copy_of};
 use crate::blocking::run_blocking;
-use crate::lock;
 
 /// Changes stay in memory until the next sync. When they reach this size, they are written
 /// immediately, without a sync.
@@ -55,7 +55,7 @@ impl SledDisk {
     fn change(&self, table: Table, key: &[u8], value: Option<&[u8]>) -> io::Result<()> {
         self.rows.check()?;
         let unwritten = {
-            let mut overlay = lock(&self.rows.overlay);
+            let mut overlay = self.rows.overlay.lock();
             overlay.current_bytes += wal::add(&mut overlay.unwritten, table, key, value);
             overlay.current.insert((table, key.to_vec()), value.map(<[u8]>::to_vec));
             overlay.unwritten.len()
@@ -72,7 +72,7 @@ impl SledDisk {
 impl Drop for SledDisk {
     fn drop(&mut self) {
         // This waits for a running flush, which would otherwise keep the directory locked.
-        let flushing = lock(&self.rows.flushing).take();
+        let flushing = self.rows.flushing.lock().take();
         flushing.map(JoinHandle::join);
     }
 }
@@ -81,7 +81,7 @@ impl Disk for SledDisk {
     fn get(&self, table: Table, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
         let row = (table, key.to_vec());
         // The overlay is read first, so that a row that is flushed meanwhile is still found in sled.
-        if let Some(value) = lock(&self.rows.overlay).generations().find_map(|rows| rows.get(&row))
+        if let Some(value) = self.rows.overlay.lock().generations().find_map(|rows| rows.get(&row))
         {
             return Ok(value.clone());
         }
@@ -92,7 +92,7 @@ impl Disk for SledDisk {
         if keys.is_empty() {
             return Ok(Vec::new());
         }
-        let changed = lock(&self.rows.overlay).range(table, &keys, limit);
+        let changed = self.rows.overlay.lock().range(table, &keys, limit);
         let stored = self.rows.sled.tree(table).range(keys);
         Ok(stored.process_results(|stored| {
             let rows = merge_join_by(changed, stored, |(key, _), (other, _)| key[..].cmp(other));
@@ -108,7 +108,7 @@ impl Disk for SledDisk {
         let tree = self.rows.sled.tree(table);
         let mut end = Bound::Included(key.to_vec());
         loop {
-            let changed = lock(&self.rows.overlay).last(table, end.clone());
+            let changed = self.rows.overlay.lock().last(table, end.clone());
             let stored = tree.range((Bound::Unbounded, end)).next_back().transpose()?;
             let stored_key = stored.as_ref().map(|(key, _)| &key[..]);
             match changed.filter(|(key, _)| Some(&key[..]) >= stored_key) {
@@ -137,7 +137,7 @@ impl Disk for SledDisk {
 
     /// Whether the next flush is due although the last one has not ended.
     fn is_behind(&self) -> bool {
-        let overlay = lock(&self.rows.overlay);
+        let overlay = self.rows.overlay.lock();
         overlay.flushing.is_some() && overlay.current_bytes >= self.rows.flush_bytes
     }
 
@@ -161,7 +161,7 @@ impl Disk for SledDisk {
         // Nothing is decided by this number, so a failed read counts as zero.
         let in_sled = self.rows.sled.database.size_on_disk().unwrap_or(0);
         // A writer holds this lock while it waits for sled.
-        in_sled + run_blocking(|| lock(&self.rows.wal).file_bytes())
+        in_sled + run_blocking(|| self.rows.wal.lock().file_bytes())
     }
 }
 
@@ -191,7 +191,7 @@ impl SledDiskRows {
     /// After a failure nothing more is written, because the log would lack the changes that failed. The check is made
     /// under the log's lock, so that it also stops a writer that was already waiting.
     fn write_out(self: &Arc<Self>) -> io::Result<wal::WalFile> {
-        let mut wal = lock(&self.wal);
+        let mut wal = self.wal.lock();
         self.check()?;
         self.append(&mut wal).inspect_err(|error| {
             self.failure.set(copy_of(error)).ok();
@@ -200,10 +200,10 @@ impl SledDiskRows {
 
     fn append(self: &Arc<Self>, wal: &mut Wal) -> io::Result<wal::WalFile> {
         let rotates = {
-            let mut overlay = lock(&self.overlay);
+            let mut overlay = self.overlay.lock();
             while wal.bytes() >= 4 * self.flush_bytes && overlay.flushing.is_some() {
                 self.check()?;
-                overlay = self.flushed.wait(overlay).unwrap_or_else(PoisonError::into_inner);
+                self.flushed.wait(&mut overlay);
             }
             let bytes = wal.stage(&mut overlay.unwritten);
             let rotates = bytes >= self.flush_bytes && overlay.flushing.is_none();
@@ -233,20 +233,20 @@ impl SledDiskRows {
                 rows.failure.set(io::Error::new(error.kind(), text)).ok();
             }
             // Taking the lock prevents a lost wake-up: each writer that saw the flush in progress is waiting by then.
-            drop(lock(&rows.overlay));
+            drop(rows.overlay.lock());
             rows.flushed.notify_all();
         };
         let thread = std::thread::Builder::new().name("sled-flush".to_owned()).spawn(flush)?;
         // The flush before has ended, or this one would not have begun.
-        lock(&self.flushing).replace(thread).map(JoinHandle::join);
+        self.flushing.lock().replace(thread).map(JoinHandle::join);
         Ok(())
     }
 
     /// Moves the rows of the former generation into sled.
     fn flush(&self) -> io::Result<()> {
-        let Some(rows) = lock(&self.overlay).flushing.clone() else { return Ok(()) };
+        let Some(rows) = self.overlay.lock().flushing.clone() else { return Ok(()) };
         self.sled.change_durably(&rows)?;
-        lock(&self.overlay).flushing = None;
+        self.overlay.lock().flushing = None;
         Ok(())
     }
 }

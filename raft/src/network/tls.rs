@@ -6,14 +6,14 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use signpost_tls::{AcceptedStream, PortSecurity, ServerCheck, TlsClient, TlsKeys};
 use tokio::time::Instant;
 
 use super::{Listener, Network, NetworkFuture, Stream};
-use crate::lock;
 
 /// The log mentions at most once in this time that plain text is spoken because of a certificate.
 const SILENCE: Duration = Duration::from_secs(30);
@@ -77,7 +77,7 @@ impl Network for TlsNetwork {
 
 impl TlsNetwork {
     fn warn(&self, error: &io::Error) {
-        let mut warned_at = lock(&self.warned_at);
+        let mut warned_at = self.warned_at.lock();
         if warned_at.is_none_or(|at| at.elapsed() >= SILENCE) {
             *warned_at = Some(Instant::now());
             tracing::warn!(

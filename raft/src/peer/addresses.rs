@@ -1,9 +1,9 @@
 //! The address at which each member is dialled.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 
-use crate::lock;
+use parking_lot::Mutex;
+
 use crate::machine::NodeId;
 use crate::types::Peer;
 
@@ -21,14 +21,14 @@ struct MemberAddress {
 impl MemberAddresses {
     /// The address of a member, or `None` if no member with this number is known here.
     pub(crate) fn get(&self, id: NodeId) -> Option<String> {
-        let addresses = lock(&self.0);
+        let addresses = self.0.lock();
         let address = addresses.get(&id)?;
         Some(address.found.as_ref().unwrap_or(&address.in_membership).clone())
     }
 
     /// Notes that a member answers at this address.
     pub(crate) fn set_found(&self, id: NodeId, found: &str) {
-        if let Some(address) = lock(&self.0).get_mut(&id) {
+        if let Some(address) = self.0.lock().get_mut(&id) {
             address.found = (found != address.in_membership).then(|| found.to_owned());
         }
     }
@@ -36,7 +36,7 @@ impl MemberAddresses {
     /// Takes over the log's last membership, committed or not: the next leader may need the uncommitted one to be
     /// elected. An address at which a member was found is kept until the membership gives the member another one.
     pub(crate) fn update<'m>(&self, members: impl Iterator<Item = (&'m NodeId, &'m Peer)>) {
-        let mut addresses = lock(&self.0);
+        let mut addresses = self.0.lock();
         let mut former = std::mem::take(&mut *addresses);
         let updated = members.map(|(id, Peer { peer, .. })| {
             let unchanged = former.remove(id).filter(|address| address.in_membership == *peer);

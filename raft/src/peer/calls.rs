@@ -6,13 +6,14 @@
 //! ```
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 use std::{io, iter, mem};
 
 use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
+use parking_lot::Mutex;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout, timeout_at};
 
@@ -25,7 +26,7 @@ use crate::rounds::{self, ReadError};
 use crate::running::RunningReplica;
 use crate::shared::Core;
 use crate::types::Peer;
-use crate::{failover, large, lifecycle, lock};
+use crate::{failover, large, lifecycle};
 
 /// This limits both the calls that are queued for one peer and those that are served for one. Further calls fail at
 /// once. The application should stay below this, because only it knows which calls matter most.
@@ -171,7 +172,7 @@ impl PeerCalls {
     }
 
     fn queue(&self, to: NodeId, peer: &Peer) -> mpsc::Sender<Call> {
-        let mut queues = lock(&self.queues);
+        let mut queues = self.queues.lock();
         match queues.get(&to) {
             Some((known, queue)) if known == peer && !queue.is_closed() => queue.clone(),
             _ => {

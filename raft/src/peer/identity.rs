@@ -1,7 +1,8 @@
 //! What this replica says of itself to other replicas.
 
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::Arc;
 
+use parking_lot::{RwLock, RwLockReadGuard};
 use uuid::Uuid;
 
 use super::hello::{Member, ReplicaInfo};
@@ -29,17 +30,17 @@ impl LocalIdentity {
     }
 
     pub(crate) fn info(&self) -> RwLockReadGuard<'_, ReplicaInfo> {
-        self.info.read().unwrap_or_else(PoisonError::into_inner)
+        self.info.read()
     }
 
     /// Notes the uuid of the cluster, which the caller has made durable.
     pub(crate) fn set_cluster(&self, cluster: Uuid) {
-        self.info.write().unwrap_or_else(PoisonError::into_inner).cluster = Some(cluster);
+        self.info.write().cluster = Some(cluster);
     }
 
     /// Notes the members of a committed membership, and [`ReplicaInfo::highest_used`].
     pub(crate) fn set_members(&self, index: Index, members: Vec<Member>, highest_used: NodeId) {
-        let mut info = self.info.write().unwrap_or_else(PoisonError::into_inner);
+        let mut info = self.info.write();
         info.was_member |= members.iter().any(|member| member.id == self.node_id);
         info.membership_index = index;
         info.highest_used = highest_used;

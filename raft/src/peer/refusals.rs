@@ -3,14 +3,13 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::Mutex;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::hello::{Hello, Refusal};
-use crate::lock;
 use crate::machine::NodeId;
 
 /// The log mentions whom it has refused at most once in this time.
@@ -54,7 +53,7 @@ impl RefusalLog {
     }
 
     fn is_due(&self, refused: Refused) -> bool {
-        let mut logged = lock(&self.0);
+        let mut logged = self.0.lock();
         let now = Instant::now();
         logged.retain(|_, at| now < *at + SILENCE);
         if logged.len() >= REFUSED_MAX || logged.contains_key(&refused) {

@@ -9,7 +9,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::Stream;
@@ -26,6 +26,7 @@ use openraft::raft::{
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{AnyError, RaftNetworkFactory};
+use parking_lot::Mutex;
 use tokio::time::error::Elapsed;
 use tokio::time::{Instant, timeout};
 
@@ -38,11 +39,11 @@ use super::message::{PeerRequest, PeerResponse};
 use super::version::ProcessId;
 use super::{snapshots, unexpected_request};
 use crate::blocking::{LARGE_BYTES, poll_blocking_if};
+use crate::large;
 use crate::machine::{Index, NodeId};
 use crate::shared::Core;
 use crate::store::snapshot::SnapshotData;
 use crate::types::{Entry, EntryPayload, Peer, TypeConfig, Vote};
-use crate::{large, lock};
 
 /// A connection that has been unused for longer is not taken over.
 const UNUSED_MAX: Duration = Duration::from_secs(2);
@@ -85,7 +86,7 @@ impl PeerClients {
     }
 
     fn take_unused(&self, id: NodeId, peer: &Peer) -> Option<Connection> {
-        let (known, mut connection, since) = lock(&self.unused).remove(&id)?;
+        let (known, mut connection, since) = self.unused.lock().remove(&id)?;
         let usable = known == *peer && since.elapsed() < UNUSED_MAX && connection.is_usable();
         usable.then_some(connection)
     }
@@ -128,7 +129,7 @@ impl Drop for PeerClient {
         if self.target.purpose == Purpose::Log && !self.connection.is_closed() {
             let connection = std::mem::take(&mut self.connection);
             let unused = (self.target.peer.clone(), connection, Instant::now());
-            lock(&self.unused).insert(self.target.id, unused);
+            self.unused.lock().insert(self.target.id, unused);
         }
     }
 }

@@ -2,13 +2,13 @@
 //! vote and keep the identity.
 
 use std::io;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::flusher::Flusher;
-use super::lock;
 use super::record::{Meta, get_meta, put_meta};
 use crate::disk::FailStopDisk;
 use crate::machine::{Index, NodeId};
@@ -70,7 +70,7 @@ impl IdentityStore {
 
     /// The identity as it is now.
     pub(crate) fn get(&self) -> Identity {
-        lock(&self.identity).clone()
+        self.identity.lock().clone()
     }
 
     /// Notes the cluster that this replica belongs to.
@@ -110,7 +110,7 @@ impl IdentityStore {
 
     async fn change(&self, change: impl FnOnce(&mut Identity)) -> io::Result<()> {
         {
-            let mut identity = lock(&self.identity);
+            let mut identity = self.identity.lock();
             let mut changed = identity.clone();
             change(&mut changed);
             if changed != *identity {

@@ -15,18 +15,19 @@ mod reading;
 mod tail;
 
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 
 use openraft::OptionalSend;
 use openraft::storage::RaftLogStorage;
+use parking_lot::Mutex;
 
 use self::tail::Tail;
 use super::flusher::Flusher;
 use super::mark::Mark;
 use super::record::{DiskLogId, DiskVote, Meta, end_key, head_key, put_meta};
 use super::sweeper::Sweeper;
-use super::{entries, index_of, lock};
+use super::{entries, index_of};
 use crate::blocking::{LARGE_BYTES, run_blocking, run_blocking_if};
 use crate::codec::RECORD_BYTES_MAX;
 use crate::disk::{Disk as _, FailStopDisk, Table};
@@ -91,23 +92,19 @@ struct LogContents {
 }
 
 impl RaftLog {
-    fn contents(&self) -> MutexGuard<'_, LogContents> {
-        lock(&self.contents)
-    }
-
     /// Writes all entries that wait, and returns what the disk will hold after a sync.
     pub(super) fn write_out(&self) -> io::Result<Mark> {
         let _writing =
-            self.writing.try_lock().unwrap_or_else(|_| run_blocking(|| lock(&self.writing)));
+            self.writing.try_lock().unwrap_or_else(|| run_blocking(|| self.writing.lock()));
         let (unwritten, mark) = {
-            let contents = self.contents();
+            let contents = self.contents.lock();
             let LogContents { vote, committed, last, .. } = *contents;
             (contents.unwritten.clone(), Mark { vote, last, committed: committed.min(last) })
         };
         let in_memory: u64 = unwritten.iter().map(tail::entry_bytes).sum();
         let is_long = in_memory >= LARGE_BYTES as u64;
         let bytes = run_blocking_if(is_long, || entries::put(&*self.disk, &unwritten))?;
-        let mut contents = self.contents();
+        let mut contents = self.contents.lock();
         contents.unwritten.drain(..unwritten.len());
         contents.unwritten_bytes -= in_memory;
         contents.appended_entries += unwritten.len() as u64;
@@ -135,7 +132,7 @@ impl LogStore {
     /// Writes a vote, which the next sync makes durable.
     pub(super) fn put_vote(&self, vote: &Vote) -> io::Result<()> {
         self.log.write_out()?;
-        let mut contents = self.log.contents();
+        let mut contents = self.log.contents.lock();
         // If a vote went back, one term could have two leaders. Votes of one term for two candidates compare as `None`.
         if let Some(current) = &contents.vote
             && !matches!(vote.partial_cmp(current), Some(order) if order.is_ge())
@@ -150,7 +147,7 @@ impl LogStore {
     /// Appends entries, which the next sync makes durable. This never waits for the disk.
     pub(super) fn put_entries(&self, entries: impl IntoIterator<Item = Entry>) -> io::Result<()> {
         for entry in entries {
-            let mut contents = self.log.contents();
+            let mut contents = self.log.contents.lock();
             let last = contents.last;
             if last.is_some_and(|last| entry.log_id.index != last.index + 1 || entry.log_id <= last)
             {
@@ -175,7 +172,7 @@ impl LogStore {
 
     /// Asks the sweeper to remove all rows that hold only purged entries.
     fn sweep_purged(&self) -> io::Result<()> {
-        let LogContents { purged, last, .. } = *self.log.contents();
+        let LogContents { purged, last, .. } = *self.log.contents.lock();
         let Some(purged) = purged else { return Ok(()) };
         let upto = if last > Some(purged) {
             entries::last_key_before(&*self.log.disk, purged.index + 1)?
@@ -190,7 +187,7 @@ impl LogStore {
 
     /// What the log has done since it was opened.
     pub(crate) fn counters(&self) -> LogCounters {
-        let contents = self.log.contents();
+        let contents = self.log.contents.lock();
         LogCounters {
             appended_entries: contents.appended_entries,
             appended_bytes: contents.appended_bytes,
@@ -202,7 +199,7 @@ impl LogStore {
 
     /// The bytes of all entries that are not purged, roughly.
     pub(crate) fn held_bytes(&self) -> u64 {
-        self.log.contents().tail.log_bytes
+        self.log.contents.lock().tail.log_bytes
     }
 
     /// The large entries that this replica has appended, or is about to.
@@ -215,7 +212,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     type LogReader = LogStore;
 
     async fn get_log_state(&mut self) -> io::Result<LogState> {
-        let contents = self.log.contents();
+        let contents = self.log.contents.lock();
         Ok(LogState { last_purged_log_id: contents.purged, last_log_id: contents.last })
     }
 
@@ -234,13 +231,13 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     /// entries themselves are still in the log.
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         let Some(committed) = committed else { return Ok(()) };
-        self.log.contents().committed = Some(committed);
+        self.log.contents.lock().committed = Some(committed);
         self.flusher.sync_lazily();
         Ok(())
     }
 
     async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
-        Ok(self.log.contents().committed)
+        Ok(self.log.contents.lock().committed)
     }
 
     async fn append<I>(&mut self, entries: I, appended: IoFlushed) -> io::Result<()>
@@ -250,7 +247,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     {
         self.put_entries(entries)?;
         self.flusher.complete(appended);
-        if self.log.contents().unwritten_bytes > UNWRITTEN_BYTES_MAX {
+        if self.log.contents.lock().unwritten_bytes > UNWRITTEN_BYTES_MAX {
             self.flusher.sync().await?;
         }
         Ok(())
@@ -258,7 +255,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn truncate_after(&mut self, kept: Option<LogId>) -> io::Result<()> {
         let first = next_index(kept.as_ref());
-        let LogContents { last, committed, .. } = *self.log.contents();
+        let LogContents { last, committed, .. } = *self.log.contents.lock();
         if first >= next_index(last.as_ref()) {
             return Ok(());
         }
@@ -269,7 +266,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         }
         self.log.write_out()?;
         {
-            let mut contents = self.log.contents();
+            let mut contents = self.log.contents.lock();
             contents.tail.truncate(first);
             contents.last = kept.or(contents.purged);
         }
@@ -286,13 +283,13 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn purge(&mut self, upto: LogId) -> io::Result<()> {
-        if self.log.contents().purged.is_some_and(|purged| purged >= upto) {
+        if self.log.contents.lock().purged.is_some_and(|purged| purged >= upto) {
             return Ok(());
         }
         // First this record is written. The purged rows are removed later.
         let record = || put_meta(&*self.log.disk, Meta::Purged, &DiskLogId::from(&upto));
         let is_busy = self.large_entries().are_in_flight() || self.log.disk.is_behind();
-        if is_busy && self.log.contents().is_written(upto) {
+        if is_busy && self.log.contents.lock().is_written(upto) {
             // Waiting for the sync would hold up the heartbeats. A crash that loses the record loses the removals, too.
             record()?;
             self.flusher.sync_lazily();
@@ -302,7 +299,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             self.flusher.sync().await?;
         }
         {
-            let mut contents = self.log.contents();
+            let mut contents = self.log.contents.lock();
             contents.purged = Some(upto);
             contents.first = contents.first.max(upto.index + 1);
             contents.tail.purge(upto.index);

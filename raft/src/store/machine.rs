@@ -3,7 +3,7 @@
 
 use std::io;
 use std::pin::pin;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
@@ -11,6 +11,7 @@ use futures_util::future::BoxFuture;
 use futures_util::{Stream, StreamExt};
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::{OptionalSend, Snapshot};
+use parking_lot::Mutex;
 
 use super::index_of;
 use super::journal::{Journal, JournalRecord};
@@ -281,7 +282,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
     type SnapshotData = SnapshotData;
 
     async fn build_snapshot(&mut self) -> io::Result<StoredSnapshot> {
-        let sections = super::lock(&self.sections).take();
+        let sections = self.sections.lock().take();
         let sections =
             sections.ok_or_else(|| io::Error::other("this snapshot is built already"))?;
         let snapshot = self.snapshots.build(sections, self.tables_digest).await?;

@@ -35,7 +35,6 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use crate::disk::{Disk, FailStopDisk, Table, invalid_data};
-use crate::lock;
 use crate::types::LogId;
 
 use flusher::Flusher;

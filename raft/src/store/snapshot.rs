@@ -10,21 +10,22 @@
 //! ([`SnapshotWriter`]). Neither ever holds more than one in memory.
 
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::{Buf as _, BytesMut};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::Xxh3Default;
 
+use super::damaged;
 use super::flusher::Flusher;
 use super::record::{
     BODY_BYTES_MAX, DiskSnapshotMeta, Meta, checked_body, end_key, get_meta, head_key, number_at,
     part_key, put_meta, with_checksum,
 };
 use super::sweeper::Sweeper;
-use super::{damaged, lock};
 use crate::disk::{Disk, FailStopDisk, Table, invalid_data};
 use crate::machine::Section;
 use crate::types::{LogId, SnapshotMeta};
@@ -247,12 +248,12 @@ impl SnapshotStore {
 
     /// The current snapshot.
     pub(crate) fn current(&self) -> Option<(SnapshotMeta, SnapshotData)> {
-        lock(&self.current).clone()
+        self.current.lock().clone()
     }
 
     /// The last entry that the current snapshot covers.
     pub(crate) fn last_log_id(&self) -> Option<LogId> {
-        lock(&self.current).as_ref().and_then(|(meta, _)| meta.last_log_id)
+        self.current.lock().as_ref().and_then(|(meta, _)| meta.last_log_id)
     }
 
     /// Writes a machine's sections as a new snapshot, and lets other tasks run after each chunk.
@@ -285,7 +286,7 @@ impl SnapshotStore {
     pub(crate) async fn adopt(&self, meta: &SnapshotMeta, data: SnapshotData) -> io::Result<()> {
         let Self { disk, flusher, current, adopting, .. } = self;
         let _one_at_a_time = adopting.lock().await;
-        if let Some((current_meta, current)) = &*lock(current)
+        if let Some((current_meta, current)) = &*current.lock()
             && (Arc::ptr_eq(&current.chunks, &data.chunks)
                 || current_meta.last_log_id > meta.last_log_id)
         {
@@ -300,7 +301,7 @@ impl SnapshotStore {
         data.chunks.set_obsolete(false);
         put_meta(&**disk, Meta::Snapshot, &pointer)?;
         flusher.sync().await?;
-        if let Some((_, former)) = lock(current).replace((meta.clone(), data)) {
+        if let Some((_, former)) = current.lock().replace((meta.clone(), data)) {
             former.chunks.set_obsolete(true);
         }
         Ok(())

@@ -4,8 +4,9 @@
 //! hands them over again.
 
 use std::io;
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::Arc;
 
+use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::sync::mpsc;
 
 use crate::blocking::{on_blocking_thread, run_blocking};
@@ -43,13 +44,12 @@ impl Sweeper {
 
     /// Holds off removals of log entries, so that an entry of several rows is read whole.
     pub(super) fn hold_off(&self) -> RwLockReadGuard<'_, ()> {
-        let wait = || self.removal.read().unwrap_or_else(PoisonError::into_inner);
-        self.removal.try_read().unwrap_or_else(|_| run_blocking(wait))
+        self.removal.try_read().unwrap_or_else(|| run_blocking(|| self.removal.read()))
     }
 
     /// Waits for readers of log entries, and holds them off.
     pub(super) fn removing(&self) -> RwLockWriteGuard<'_, ()> {
-        self.removal.write().unwrap_or_else(PoisonError::into_inner)
+        self.removal.write()
     }
 }
 
@@ -64,7 +64,7 @@ async fn sweep(
             let (disk, removal) = (Arc::clone(&disk), Arc::clone(&removal));
             // This may wait for a reader of a large entry, and for sled.
             let removed = on_blocking_thread(move || {
-                let _removing = removal.write().unwrap_or_else(PoisonError::into_inner);
+                let _removing = removal.write();
                 remove_step(&*disk, table, keys)
             });
             // The replica stops when this task has ended, and the next opening does this again.

@@ -5,9 +5,10 @@ use std::fmt::Display;
 use std::net::TcpListener;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use signpost_raft::config::Config;
 use signpost_raft::disk::Disk;
 use signpost_raft::disk::simulated::SimulatedDisk;
@@ -78,7 +79,7 @@ impl Node {
     }
 
     pub(crate) fn words(&self) -> Words {
-        self.published.lock().unwrap().clone()
+        self.published.lock().clone()
     }
 
     pub(crate) fn values(&self) -> Vec<String> {

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use signpost_raft::codec;
 use signpost_raft::machine::{Index, Machine, Section, TakesLong};
 
@@ -47,7 +48,7 @@ impl Machine for WordMachine {
         if self.words.get(&applied).is_some_and(|word| word == SLOW) {
             std::thread::sleep(std::time::Duration::from_millis(2));
         }
-        *self.published.lock().unwrap() = Words { words: self.words.clone(), applied };
+        *self.published.lock() = Words { words: self.words.clone(), applied };
     }
 
     fn digest(&self) -> u128 {

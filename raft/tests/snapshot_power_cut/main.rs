@@ -8,10 +8,11 @@ mod machine;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
+use parking_lot::Mutex;
 use signpost_raft::config::Config;
 use signpost_raft::disk::sled::{DiskOpenError, SledDisk};
 use signpost_raft::network::Tcp;
@@ -104,7 +105,7 @@ async fn child() {
 fn check(image: &Path, acknowledgements: u64) -> Result<(), String> {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let LoneReplica { replica, published } = runtime.block_on(LoneReplica::open(image))?;
-    let words = published.lock().expect("nobody panics").words.clone();
+    let words = published.lock().words.clone();
     runtime.block_on(replica.shutdown());
     let found: BTreeSet<String> = words.into_values().collect();
     let attempted: Vec<String> = (0..writes_before(acknowledgements + 1)).map(row).collect();

@@ -1,8 +1,10 @@
 //! [`WakeFlag`]: tells whether a timer, a queue or a signal has woken a task.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Wake, Waker};
+
+use parking_lot::Mutex;
 
 /// A flag that wake-ups set.
 ///
@@ -37,7 +39,7 @@ impl WakeFlag {
     pub(super) fn take(&mut self, cx: &Context<'_>) -> bool {
         if !self.task.will_wake(cx.waker()) {
             self.task.clone_from(cx.waker());
-            self.shared.task.lock().unwrap_or_else(PoisonError::into_inner).clone_from(&self.task);
+            self.shared.task.lock().clone_from(&self.task);
         }
         // This must come after the waker is stored: an earlier wake-up has set the flag, and a later one
         // wakes the task.
@@ -58,7 +60,7 @@ impl Wake for FlagWaker {
 
     fn wake_by_ref(self: &Arc<Self>) {
         self.is_set.store(true, Ordering::Release);
-        self.task.lock().unwrap_or_else(PoisonError::into_inner).wake_by_ref();
+        self.task.lock().wake_by_ref();
     }
 }
 

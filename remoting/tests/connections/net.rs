@@ -2,11 +2,12 @@
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
+use parking_lot::Mutex;
 use signpost_remoting::connection::{CloseReason, Ended};
 use signpost_remoting::server::{Listener, SecuredListener};
 use signpost_remoting::{
@@ -105,7 +106,7 @@ impl Handler for Recording {
     }
 
     fn ended(&self, _connection: &Connection, ended: &Ended) {
-        self.ended.lock().unwrap().push(ended.clone());
+        self.ended.lock().push(ended.clone());
     }
 }
 
@@ -163,12 +164,12 @@ impl<At> Running<At> {
 
     /// Why its connections have ended since this was last asked.
     pub(crate) fn take_reasons(&self) -> Vec<CloseReason> {
-        self.handler.ended.lock().unwrap().drain(..).map(|ended| ended.reason).collect()
+        self.handler.ended.lock().drain(..).map(|ended| ended.reason).collect()
     }
 
     /// Waits until a connection has ended.
     pub(crate) async fn next_end(&self) -> Ended {
-        let look = async || self.handler.ended.lock().unwrap().pop().ok_or("all are open");
+        let look = async || self.handler.ended.lock().pop().ok_or("all are open");
         until_within(10 * SECOND, "a connection ends", look).await
     }
 }

@@ -8,7 +8,6 @@ use signpost_remoting::body::{
     QueueRef, RegisterBody, Table, TopicConfig, TopicList, TopicQueueMappingInfo, TopicRouteData,
     json,
 };
-use signpost_testkit::lock;
 use signpost_testkit::memory::measured;
 
 use crate::{BESIDES_BYTES, FACTOR, MEMORY, ONE_AT_A_TIME, inflated_bytes};
@@ -44,7 +43,7 @@ const INFLATED_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 #[test]
 fn what_stock_peers_send_is_taken() {
-    let _alone = lock(&ONE_AT_A_TIME);
+    let _alone = ONE_AT_A_TIME.lock();
     for (naming, name) in NAMINGS {
         println!("With {naming} names:");
         registrations(name);

@@ -24,10 +24,9 @@ mod inputs;
 mod large;
 
 use std::io::Read as _;
-use std::sync::Mutex;
 
 use flate2::read::ZlibDecoder;
-use signpost_testkit::lock;
+use parking_lot::Mutex;
 use signpost_testkit::memory::{PeakAlloc, measured};
 use signpost_testkit::needs::is_long;
 use signpost_testkit::random::number_from;
@@ -48,7 +47,7 @@ const MALFORMED: usize = 200;
 
 #[test]
 fn nothing_panics_and_nothing_swells() {
-    let _alone = lock(&ONE_AT_A_TIME);
+    let _alone = ONE_AT_A_TIME.lock();
     let seed = number_from("SIGNPOST_SEED").unwrap_or(0x5EED_1234_ABCD_0001);
     println!("SIGNPOST_SEED={seed}");
     let (mut count_of_inputs, mut refused, mut swollen) = (0, 0, Vec::new());

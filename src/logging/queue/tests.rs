@@ -24,11 +24,11 @@ struct Log {
 
 impl Log {
     fn set(&self, behaviour: Behaviour) {
-        *lock(&self.behaviour) = behaviour;
+        *self.behaviour.lock() = behaviour;
     }
 
     fn text(&self) -> String {
-        String::from_utf8(lock(&self.written).clone()).expect("text")
+        String::from_utf8(self.written.lock().clone()).expect("text")
     }
 
     async fn until_it_ends_with(&self, end: &str) {
@@ -38,10 +38,10 @@ impl Log {
 
 impl Write for Log {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        while *lock(&self.behaviour) == Behaviour::Blocks {
+        while *self.behaviour.lock() == Behaviour::Blocks {
             thread::sleep(Duration::from_millis(1));
         }
-        let taken = match &mut *lock(&self.behaviour) {
+        let taken = match &mut *self.behaviour.lock() {
             Behaviour::NotNow => return Err(io::ErrorKind::WouldBlock.into()),
             Behaviour::Full(0) => return Err(io::ErrorKind::StorageFull.into()),
             Behaviour::Full(room) => {
@@ -51,7 +51,7 @@ impl Write for Log {
             }
             _ => bytes.len(),
         };
-        lock(&self.written).write(&bytes[..taken])
+        self.written.lock().write(&bytes[..taken])
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -108,7 +108,7 @@ async fn urgent_lines_are_bounded_too() {
     for _ in 0..3 * WAITING_BYTES_MAX / line.len() {
         queue.put_urgent(line.clone().into_bytes());
     }
-    let waiting = lock(&queue.state).waiting_bytes;
+    let waiting = queue.state.lock().waiting_bytes;
     // A notice of lost lines may come on top.
     assert!(waiting <= 2 * WAITING_BYTES_MAX + line.len(), "{waiting} bytes wait");
     queue.flush(Duration::ZERO);

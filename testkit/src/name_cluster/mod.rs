@@ -9,17 +9,17 @@ mod tables;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use hyper::Method;
+use parking_lot::{Mutex, MutexGuard};
 use serde::de::DeserializeOwned;
 use signpost_client::types::{BrokerData, QueueData, Route, headers};
 use signpost_client::{BoxedStream, Client, Dial, Dialing, Options};
 use tokio::sync::watch;
 
 pub use self::tables::Tables;
-use crate::lock;
 use crate::random::Random;
 
 /// What a replica does to whoever comes.
@@ -141,7 +141,7 @@ impl FakeCluster {
     }
 
     pub fn state(&self) -> MutexGuard<'_, State> {
-        lock(&self.state)
+        self.state.lock()
     }
 
     /// Changes the state, and wakes whoever waits for news.

@@ -3,9 +3,10 @@
 
 use std::net::SocketAddr;
 use std::ops::Range;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use signpost_client::{Client, ReadMode};
 use signpost_testkit::needs::{Need, former_program, skipped};
 use tokio::time::{Instant, sleep};
@@ -236,7 +237,7 @@ impl Upgrade {
         let (writes, reads) = (self.writes.stop().await, self.reads.stop().await);
         let changed = self.registrations.stop().await.into_iter().flatten().max();
         let direct = self.direct_reads.stop().await;
-        let written = self.written.lock().unwrap().clone();
+        let written = self.written.lock().clone();
         let is_apart = |(call, _): &&Call| {
             self.failovers.iter().all(|gap| call.end < gap.start || gap.end < call.start)
         };
@@ -269,7 +270,7 @@ impl Upgrade {
 }
 
 fn latest(keys: &Mutex<Vec<String>>) -> String {
-    keys.lock().unwrap().last().cloned().expect("the first one is there")
+    keys.lock().last().cloned().expect("the first one is there")
 }
 
 /// A write that is under way when its leader is killed may have an unknown outcome. So errors are counted only.
@@ -278,7 +279,7 @@ async fn write(client: Client, key: String, written: Arc<Mutex<Vec<String>>>) ->
     let begun = Instant::now();
     let error = client.put_kv(NAMESPACE, &key, &key, None).await.err();
     if error.is_none() {
-        written.lock().unwrap().push(key);
+        written.lock().push(key);
     }
     (begun..Instant::now(), error.map(|error| error.to_string()))
 }

@@ -6,9 +6,9 @@ use std::fs::{File, OpenOptions};
 use std::io::{Read as _, Write as _};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use signpost_mq::{Client, Error, Message, Received};
 use signpost_testkit::wait::{PATIENCE, until};
@@ -52,7 +52,7 @@ impl Stage<'_> {
                 // A broker on a busy machine may refuse one.
                 if let Ok(sent) = producer.send_to(&message, queue).await {
                     let end = sent.queue_offset.unsigned_abs() + 1;
-                    self.ends.lock().unwrap()[sent.queue.queue_id as usize] = end;
+                    self.ends.lock()[sent.queue.queue_id as usize] = end;
                 }
             }
             sleep(PAUSE).await;
@@ -95,7 +95,7 @@ impl Stage<'_> {
 
     /// Waits until the next `count` messages of each queue are processed. Returns by whom, for each queue.
     async fn next(&self, journal: &mut Journal, count: u64) -> Vec<Vec<String>> {
-        let (from, begun) = (*self.ends.lock().unwrap(), Instant::now());
+        let (from, begun) = (*self.ends.lock(), Instant::now());
         loop {
             sleep(PAUSE).await;
             journal.read();
@@ -192,7 +192,7 @@ async fn a_stock_broker_5_on_the_name_cluster_serves_the_program_and_mixed_group
         members = stage.play(&mut journals) => members,
     };
 
-    let ends = *stage.ends.lock().unwrap();
+    let ends = *stage.ends.lock();
     for journal in &mut journals {
         let processed = until("every message is processed", || {
             journal.read();

@@ -11,11 +11,11 @@
 mod logs;
 mod process;
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use signpost_chaos::random::Random;
-use signpost_testkit::lock;
 use tokio::task::JoinHandle;
 
 pub(crate) use self::logs::check;
@@ -59,7 +59,7 @@ impl BrokerGroup {
     }
 
     pub(crate) fn logs(&self) -> MutexGuard<'_, Logs> {
-        lock(&self.logs)
+        self.logs.lock()
     }
 
     /// Does what is due.
@@ -70,11 +70,11 @@ impl BrokerGroup {
             return;
         }
         self.next = now + self.random.millis(GAP_MS.0, GAP_MS.1);
-        let master = lock(&self.logs).master().filter(|_| self.random.percent(60));
+        let master = self.logs.lock().master().filter(|_| self.random.percent(60));
         let number = master.unwrap_or_else(|| self.random.below(MEMBERS as u64) as usize);
         let until = now + self.random.millis(HOLDS_MS.0, HOLDS_MS.1);
         self.until[number] = self.until[number].max(Some(until));
-        let mut logs = lock(&self.logs);
+        let mut logs = self.logs.lock();
         let fault = match self.random.below(8) {
             0..3 => {
                 if let Some(process) = self.processes[number].take() {
@@ -107,7 +107,7 @@ impl BrokerGroup {
             if self.until[number].take_if(|until| *until <= by).is_none() {
                 continue;
             }
-            let member = &mut lock(&self.logs).members[number];
+            let member = &mut self.logs.lock().members[number];
             (member.is_frozen, member.is_cut_off) = (false, false);
             if self.processes[number].is_some() {
                 continue;

@@ -1,16 +1,16 @@
 //! A member's process: it gets an id, registers, sends heartbeats to all replicas, and asks for its role again and again,
 //! in the order that stock brokers have.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use parking_lot::Mutex;
 use signpost_chaos::random::Random;
 use signpost_chaos::workload::remoting::RemotingConnection;
 use signpost_raft::machine::NodeId;
 use signpost_remoting::controller::MasterHeader;
 use signpost_remoting::{ExtFields, RemotingCommand, request, response};
-use signpost_testkit::lock;
 use tokio::time::sleep;
 
 use super::NAME;
@@ -54,7 +54,7 @@ impl MemberProcess {
 
     async fn register(&self, controller: &mut Controller) {
         let mut claim = None;
-        while lock(&self.logs).members[self.number].id.is_none() {
+        while self.logs.lock().members[self.number].id.is_none() {
             let Some(id) = claim else {
                 let asked = self.request(request::CONTROLLER_GET_NEXT_BROKER_ID);
                 let answer = self.ask(controller, asked).await;
@@ -65,7 +65,7 @@ impl MemberProcess {
             asked.ext.insert("appliedBrokerId", id.to_string());
             asked.ext.insert("registerCheckCode", format!("{};{id}", self.address()));
             match self.ask(controller, asked).await.code {
-                response::SUCCESS => lock(&self.logs).members[self.number].id = claim,
+                response::SUCCESS => self.logs.lock().members[self.number].id = claim,
                 _ => claim = None,
             }
         }
@@ -81,7 +81,7 @@ impl MemberProcess {
     async fn follow(&self, controller: &mut Controller) {
         loop {
             let (epoch, wanted) = {
-                let mut logs = lock(&self.logs);
+                let mut logs = self.logs.lock();
                 (logs.members[self.number].epoch, logs.wanted(self.number))
             };
             if let Some(wanted) = wanted {
@@ -101,14 +101,14 @@ impl MemberProcess {
         let header = MasterHeader::from_ext(&answer.ext).expect("a header");
         if let (Some(master), Some(epoch)) = (header.id, header.master_epoch) {
             let in_sync = serde_json::from_slice(&answer.body).expect("an in-sync set");
-            lock(&self.logs).learn(self.number, master, epoch, in_sync);
+            self.logs.lock().learn(self.number, master, epoch, in_sync);
         }
     }
 
     async fn write(&self) {
         loop {
             self.pause(WRITE_INTERVAL).await;
-            lock(&self.logs).step(self.number);
+            self.logs.lock().step(self.number);
         }
     }
 
@@ -116,7 +116,7 @@ impl MemberProcess {
         let mut connection = self.connection(replica);
         loop {
             if (self.shared.settings.remoting)().iter().any(|(member, _)| *member == replica) {
-                let last = lock(&self.logs).members[self.number].log.last().copied();
+                let last = self.logs.lock().members[self.number].log.last().copied();
                 let (epoch, offset) = last.unwrap_or((-1, 0));
                 let mut heartbeat = self.request(request::BROKER_HEARTBEAT);
                 heartbeat.ext.insert("epoch", epoch.to_string());
@@ -151,7 +151,7 @@ impl MemberProcess {
     /// Waits so long, and then for as long as this member is frozen.
     async fn pause(&self, time: Duration) {
         sleep(time).await;
-        while lock(&self.logs).members[self.number].is_frozen {
+        while self.logs.lock().members[self.number].is_frozen {
             sleep(WRITE_INTERVAL).await;
         }
     }
@@ -164,7 +164,7 @@ impl MemberProcess {
     fn request(&self, code: i32) -> RemotingCommand {
         let mut ext = ExtFields::new().with("clusterName", CLUSTER).with("brokerName", NAME);
         ext = ext.with("brokerAddr", self.address()).with("brokerAddress", self.address());
-        if let Some(id) = lock(&self.logs).members[self.number].id {
+        if let Some(id) = self.logs.lock().members[self.number].id {
             ext = ext.with("brokerId", id).with("masterBrokerId", id);
         }
         RemotingCommand::request(code).with_ext(ext)

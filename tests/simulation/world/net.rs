@@ -5,13 +5,13 @@
 //! connection up meanwhile, which the seed decides.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::task::Waker;
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use signpost_chaos::random::Random;
-use signpost_testkit::lock;
 
 use super::stream::{Nic, Stream, address};
 
@@ -302,7 +302,7 @@ impl Net {
     }
 
     pub(super) fn state(&self) -> MutexGuard<'_, NetworkState> {
-        lock(&self.0)
+        self.0.lock()
     }
 
     /// Changes the state, then wakes whom that woke: a waker may drop a stream, which comes back here.

@@ -1,10 +1,10 @@
 //! Tests of the simulated world itself: small programs that run on it before any seed does.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use signpost_chaos::random::Random;
-use signpost_testkit::lock;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::{Instant, sleep};
 
@@ -23,11 +23,11 @@ struct Seen(Arc<Mutex<Vec<(String, u64)>>>);
 impl Seen {
     fn note(&self, what: impl Into<String>, since: Instant) {
         let at_ms = since.elapsed().as_millis() as u64;
-        lock(&self.0).push((what.into(), at_ms));
+        self.0.lock().push((what.into(), at_ms));
     }
 
     fn take(&self) -> Vec<(String, u64)> {
-        std::mem::take(&mut *lock(&self.0))
+        std::mem::take(&mut *self.0.lock())
     }
 }
 

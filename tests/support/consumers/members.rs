@@ -1,9 +1,10 @@
 //! Members of a group that note what they process.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use signpost_mq::{Client, Error, MessageQueue};
 use signpost_testkit::wait::{PATIENCE, until_within};
 use tokio::sync::{oneshot, watch};
@@ -70,7 +71,7 @@ impl Members {
                     let MessageQueue { broker_name: broker, queue_id, .. } =
                         delivery.queue().clone();
                     let (offset, body) = (delivery.offset(), delivery.text().expect("text"));
-                    processed.lock().unwrap().push(Processed { broker, queue_id, offset, body });
+                    processed.lock().push(Processed { broker, queue_id, offset, body });
                     delivery.ack();
                 });
             }
@@ -105,6 +106,6 @@ impl Members {
 
     /// All that they have processed, in that order.
     pub(crate) fn processed(&self) -> Vec<Processed> {
-        self.processed.lock().unwrap().clone()
+        self.processed.lock().clone()
     }
 }

@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
+
+use parking_lot::{Mutex, MutexGuard};
 
 use super::super::disk::{Disk, DiskFile, FileHandle, Space};
 
@@ -53,7 +55,7 @@ struct Inode {
 
 impl SimDisk {
     pub(super) fn state(&self) -> MutexGuard<'_, SimState> {
-        self.0.lock().unwrap()
+        self.0.lock()
     }
 
     /// Reads of these bytes fail from now on.

@@ -3,8 +3,8 @@
 //! each request, and decides whether brokers are alive.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::MutexGuard;
 
+use parking_lot::MutexGuard;
 use signpost_raft::machine::Index;
 use signpost_remoting::Connection;
 use signpost_remoting::connection::{CloseReason, Ended};
@@ -14,7 +14,6 @@ use tokio::time::Instant;
 use super::Registrations;
 use crate::errors::ServiceError;
 use crate::gateway::senders::host_of;
-use crate::mutex::lock;
 use crate::routes::command::BrokerKey;
 
 /// The maximum number of brokers on one connection. Usually there is one, and a few if they run in one process.
@@ -161,7 +160,7 @@ impl BrokerRequests {
 /// These methods record each request in [`ConnectionRequests`] and in [`crate::liveness`].
 impl Registrations {
     pub(super) fn requests(&self) -> MutexGuard<'_, ConnectionRequests<Connection>> {
-        lock(&self.requests)
+        self.requests.lock()
     }
 
     /// Records a request of this broker, and returns its place in the queue.

@@ -22,9 +22,10 @@ mod parsing;
 pub(super) mod renewals;
 mod watch;
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 
+use parking_lot::Mutex;
 use signpost_raft::blocking::poll_blocking_if;
 use signpost_remoting::body::{BodyError, RegisterBody};
 use signpost_remoting::namesrv::{

@@ -4,12 +4,13 @@
 //! another replica.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Redirect, Response};
 use maud::{Markup, html};
+use parking_lot::Mutex;
 use subtle::ConstantTimeEq;
 use tokio::time::Instant;
 
@@ -20,7 +21,6 @@ use crate::access::{Identity, token_hash};
 use crate::http::ApiState;
 use crate::http::request::holder_of_token;
 use crate::http::token::random_text;
-use crate::mutex::lock;
 
 /// How long a login lasts.
 pub(super) const LOGIN_LASTS: Duration = Duration::from_secs(8 * 3_600);
@@ -48,7 +48,7 @@ impl Login {
 
     /// Stores what the next page shall say, and returns what was stored before.
     pub(super) fn replace_notice(&self, notice: Option<Markup>) -> Option<Markup> {
-        std::mem::replace(&mut lock(&self.notice), notice)
+        std::mem::replace(&mut self.notice.lock(), notice)
     }
 
     /// Whether its time is not over, and its token has not been revoked.
@@ -71,7 +71,7 @@ impl Logins {
         let (cookie, token) = (random_text(), token_hash(token));
         let (key, ends) = (token_hash(&cookie), Instant::now() + LOGIN_LASTS);
         let (csrf_token, notice) = (random_text(), Mutex::default());
-        let mut logins = lock(&self.0);
+        let mut logins = self.0.lock();
         logins.retain(|_, login| login.is_valid(api));
         let own: Vec<_> = logins.values().filter(|login| login.token == token).collect();
         let oldest = own.iter().min_by_key(|login| login.ends).map(|login| login.key);
@@ -91,7 +91,7 @@ impl Logins {
         let cookies =
             cookies.filter_map(|cookie| str::from_utf8(cookie).ok()?.trim().split_once('='));
         let mut ours = cookies.filter(|(name, _)| names.iter().any(|known| known == name));
-        let login = ours.find_map(|(_, value)| lock(&self.0).get(&token_hash(value)).cloned())?;
+        let login = ours.find_map(|(_, value)| self.0.lock().get(&token_hash(value)).cloned())?;
         self.lasts(api, &login).then_some(login)
     }
 
@@ -100,11 +100,11 @@ impl Logins {
         if !login.is_valid(api) {
             self.end(login);
         }
-        lock(&self.0).contains_key(&login.key)
+        self.0.lock().contains_key(&login.key)
     }
 
     fn end(&self, login: &Login) {
-        lock(&self.0).remove(&login.key);
+        self.0.lock().remove(&login.key);
     }
 }
 

@@ -89,7 +89,7 @@ async fn rows_are_the_same_before_during_and_after_a_flush_into_sled() {
             }
         }
         disk.sync().await.expect("synced");
-        flushed += usize::from(lock(&disk.rows.flushing).is_some());
+        flushed += usize::from(disk.rows.flushing.lock().is_some());
     }
     assert!(flushed > 2, "rows were flushed in {flushed} of six openings only");
     let disk = SledDisk::open(dir.path(), CACHE_BYTES).expect("opens");

@@ -48,7 +48,7 @@ impl RaftLog {
         &self,
         snapshot: Option<LogId>,
     ) -> io::Result<()> {
-        let purged = self.contents().purged;
+        let purged = self.contents.lock().purged;
         if purged > snapshot {
             let (purged, snapshot) = (display(purged), display(snapshot));
             let what = format!(

@@ -27,7 +27,7 @@ impl LogStore {
     fn read(&self, first: Index, end: Index, limited: bool) -> io::Result<Vec<Entry>> {
         let _whole_entries = self.sweeper.hold_off();
         let (first, end, cached) = {
-            let contents = self.log.contents();
+            let contents = self.log.contents.lock();
             let first = first.max(contents.first);
             let mut end = end.min(next_index(contents.last.as_ref()));
             if limited {
@@ -104,7 +104,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
-        Ok(self.log.contents().vote)
+        Ok(self.log.contents.lock().vote)
     }
 }
 

@@ -11,7 +11,6 @@ use crate::machine::Machine as _;
 use crate::network::Tcp;
 use crate::recovery::{NewCluster, read};
 use crate::store::identity::Home;
-use crate::store::lock;
 use crate::types::{Vote, log_id};
 
 #[tokio::test]
@@ -30,7 +29,7 @@ async fn entries_that_were_not_known_as_committed_are_applied_and_counted() {
     let stopped = read(Arc::new(disk.image()), cells).await.expect("read");
     assert_eq!((stopped.committed, stopped.last_index, stopped.last_term), (1, 3, 2));
     assert_eq!((stopped.node_id, stopped.members.len()), (2, 3));
-    let (cells, applied) = lock(&published).clone();
+    let (cells, applied) = published.lock().clone();
     assert_eq!((cells.into_keys().collect::<Vec<_>>(), applied), (vec![1, 2, 3], 3));
 }
 
@@ -47,7 +46,7 @@ async fn a_new_cluster_begins_at_the_index_of_its_tables_and_only_on_an_empty_di
     let published = Arc::clone(&cells.published);
     let stopped = read(Arc::new(disk.image()), cells).await.expect("read");
     assert_eq!((stopped.cluster, stopped.committed, stopped.last_index), (cluster.uuid(), 41, 41));
-    assert_eq!(lock(&published).0[&5].len(), 50_000);
+    assert_eq!(published.lock().0[&5].len(), 50_000);
 
     let other = new();
     assert_ne!(other.uuid(), cluster.uuid());

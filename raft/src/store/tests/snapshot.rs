@@ -1,11 +1,12 @@
 //! Snapshots: built beside applies, transferred, installed as a whole or not at all.
 
 use std::io::{self, ErrorKind};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use openraft::storage::{RaftLogStorage, RaftSnapshotBuilder, RaftStateMachine, StorageHelper};
+use parking_lot::Mutex;
 use signpost_testkit::wait::until_true;
 
 use super::script::reopen;
@@ -14,11 +15,11 @@ use crate::codec;
 use crate::disk::Table;
 use crate::disk::simulated::{Loss, SimulatedDisk};
 use crate::machine::{Index, Machine};
+use crate::store::Store;
 use crate::store::journal::{Journal, JournalRecord};
 use crate::store::machine::MachineStore;
 use crate::store::record::Meta;
 use crate::store::snapshot::{CHUNK_BYTES_MAX, SnapshotHeader};
-use crate::store::{Store, lock};
 use crate::types::{SnapshotMeta, log_id};
 
 /// A store whose tables hold 99 cells of these many bytes each.
@@ -50,8 +51,8 @@ async fn a_restart_finds_the_tables_without_any_peer() {
     let mut log = store.log.clone();
     let state = StorageHelper::new(&mut log, &mut machine).with_id(1).get_initial_state().await;
     state.expect("openraft can start from it");
-    assert_eq!(lock(&found).1, 250, "up to what was committed, and no further");
-    assert_eq!(*lock(&found), *lock(&published));
+    assert_eq!(found.lock().1, 250, "up to what was committed, and no further");
+    assert_eq!(*found.lock(), *published.lock());
     let (_, membership) = machine.applied_state().await.expect("in memory");
     assert_eq!(membership.log_id(), &Some(log_id(1, 0)));
     assert_eq!(membership.membership().nodes().count(), 3);
@@ -118,7 +119,7 @@ async fn a_snapshot_travels_as_header_and_chunks() {
     let received = receive(&chunks).await.expect("it is what was announced");
     let (mut follower, published) = toy::machine(&other);
     follower.install_snapshot(&built.meta, received).await.expect("installed");
-    assert_eq!(lock(&published).1, 99);
+    assert_eq!(published.lock().1, 99);
     assert_eq!(follower.machine.digest(), machine.machine.digest());
 
     let mut changed = chunks.clone();
@@ -171,7 +172,7 @@ async fn a_damaged_snapshot_is_refused_and_nothing_of_it_is_seen() {
     let started = StorageHelper::new(&mut log, &mut machine).with_id(1).get_initial_state().await;
     let error = started.expect_err("it is damaged").to_string();
     assert!(error.contains("of snapshot 1 on this disk is damaged"), "{error}");
-    assert_eq!(*lock(&published), Default::default(), "nothing was published");
+    assert_eq!(*published.lock(), Default::default(), "nothing was published");
 }
 
 #[tokio::test(start_paused = true)]
@@ -200,7 +201,7 @@ async fn an_unknown_command_stops_the_machine() {
     let unknown = toy::command_entry(1, 2, Bytes::from_static(b"of a later version"));
     let error = apply(&mut machine, [unknown, entry(1, 3, 10)]).await.expect_err("unknown");
     assert!(error.to_string().contains("diverge"), "{error}");
-    assert_eq!(lock(&published).1, 1);
+    assert_eq!(published.lock().1, 1);
 }
 
 #[tokio::test(start_paused = true)]
@@ -230,7 +231,7 @@ impl InMemory {
 
 impl Journal for InMemory {
     fn record(&mut self, record: &JournalRecord) -> io::Result<()> {
-        lock(&self.records).push(record.clone());
+        self.records.lock().push(record.clone());
         let is_full = self.full_at_record == Some(record.index);
         if is_full { Err(ErrorKind::StorageFull.into()) } else { Ok(()) }
     }
@@ -246,7 +247,7 @@ async fn a_journal_can_be_replayed() {
     let mut machine = journal.machine().await;
     let entries = [toy::membership_entry(1, 0), entry(1, 1, 10), entry(1, 2, 20)];
     apply(&mut machine, entries).await.expect("applied");
-    let records = lock(&journal.records).clone();
+    let records = journal.records.lock().clone();
     assert_eq!(records.len(), 2, "commands only");
     let mut replay = Cells::default();
     for record in records {
@@ -266,7 +267,7 @@ async fn a_machine_goes_on_when_its_journal_is_full() {
         let mut machine = journal.machine().await;
         apply(&mut machine, (1..4).map(|index| entry(1, index, 10))).await.expect("applied");
         apply(&mut machine, [entry(1, 4, 10)]).await.expect("applied without a journal");
-        let seen: Vec<Index> = lock(&journal.records).iter().map(|record| record.index).collect();
+        let seen: Vec<Index> = journal.records.lock().iter().map(|record| record.index).collect();
         assert_eq!(seen, recorded);
         assert_eq!(machine.applied_state().await.expect("a state").0, Some(log_id(1, 4)));
     }

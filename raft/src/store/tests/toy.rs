@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::hash::Hash as _;
 use std::io;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use openraft::storage::{IOFlushed, RaftLogReader, RaftLogStorage, RaftStateMachine};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -47,7 +48,7 @@ impl Machine for Cells {
     }
 
     fn publish(&mut self, applied: Index) {
-        *crate::store::lock(&self.published) = (self.cells.clone(), applied);
+        *self.published.lock() = (self.cells.clone(), applied);
     }
 
     fn digest(&self) -> u128 {

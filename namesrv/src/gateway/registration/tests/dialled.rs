@@ -2,10 +2,11 @@
 //! refuses two replicas is, whatever the others say. The last tests show from when the grace counts, if a follower
 //! reports a closed connection late or was restarted.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use parking_lot::Mutex;
 use signpost_raft::machine::NodeId;
 use signpost_raft::replica::{CallFuture, CallHandler};
 use signpost_remoting::response;
@@ -313,7 +314,7 @@ fn earlier_release(
 ) -> CallFuture {
     let asked: Envelope = decode(&request).expect("a call");
     let Request::ConnectionStates(keys) = &asked.request else {
-        unread.lock().expect("no panic").push(format!("{:?}", asked.request));
+        unread.lock().push(format!("{:?}", asked.request));
         let refused: Reply = Err(Unavailable::Refused("the forwarded call is wrong".into()).into());
         return Box::pin(async move { encode(&refused).expect("small") });
     };
@@ -347,7 +348,7 @@ async fn replicas_of_the_earlier_release_are_asked_what_they_can_read() {
             scene.kill(wires);
             scene.is_gone_within(SOON).await;
         }
-        assert_eq!(*unreadable.lock().expect("no panic"), [""; 0]);
+        assert_eq!(*unreadable.lock(), [""; 0]);
     }
 }
 

@@ -3,17 +3,17 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::{SinkExt as _, StreamExt as _};
+use parking_lot::Mutex;
 use signpost_raft::machine::{Index, NodeId};
 use signpost_raft::network::{Network, NetworkFuture, Stream};
 use signpost_raft::replica::CallFuture;
 use signpost_remoting::server::Listener;
 use signpost_remoting::{FrameCodec, RemotingCommand, ServerLimits, response, serve};
-use signpost_testkit::lock;
 use signpost_testkit::wait::until_within;
 use tokio::io::{DuplexStream, duplex};
 use tokio::sync::mpsc;
@@ -80,19 +80,19 @@ pub(super) struct Hosts {
 
 impl Hosts {
     pub(super) fn set(&self, port: Port) {
-        *lock(&self.port) = port;
+        *self.port.lock() = port;
     }
 
     /// Every address that was dialled.
     pub(super) fn dialled(&self) -> Vec<String> {
-        lock(&self.dialled).clone()
+        self.dialled.lock().clone()
     }
 }
 
 impl Network for Hosts {
     fn dial<'a>(&'a self, address: &'a str) -> NetworkFuture<'a, Box<dyn Stream>> {
-        lock(&self.dialled).push(address.to_owned());
-        let port = *lock(&self.port);
+        self.dialled.lock().push(address.to_owned());
+        let port = *self.port.lock();
         Box::pin(async move {
             match port {
                 Port::Refuses => {}

@@ -3,7 +3,6 @@ use tempfile::TempDir;
 use super::*;
 use crate::disk::sled::SledDisk;
 use crate::disk::{Disk as _, VALUE_BYTES_MAX};
-use crate::lock;
 
 fn fresh() -> (TempDir, Wal) {
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -153,9 +152,9 @@ async fn nothing_is_acknowledged_after_a_failed_write() {
         disk.put(Table::Chunk, &[row], &[7; VALUE_BYTES_MAX]).expect("in memory");
     }
     let read_only = FILES.map(|name| Arc::new(File::open(dir.path().join(name)).expect("opens")));
-    let writable = std::mem::replace(&mut lock(&disk.rows.wal).files, read_only);
+    let writable = std::mem::replace(&mut disk.rows.wal.lock().files, read_only);
     disk.sync().await.expect_err("the file cannot be written");
-    lock(&disk.rows.wal).files = writable;
+    disk.rows.wal.lock().files = writable;
     disk.sync().await.expect_err("the failure stays, although its cause is gone");
     drop(disk);
 
