@@ -8,7 +8,7 @@
 
 use std::io;
 use std::path::PathBuf;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::SystemTime;
 
 use parking_lot::Mutex;
 use rustix::time::{ClockId, clock_gettime};
@@ -110,8 +110,7 @@ fn count(kept: Option<&Kept>, now: &Moment) -> i64 {
 
 /// The wall clock, in ms since 1970. It is only shown: nothing waits for it or depends on it.
 pub(crate) fn wall_ms() -> i64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
+    signpost_remoting::message::unix_ms(SystemTime::now())
 }
 
 fn since_boot_ms() -> i64 {

@@ -1,7 +1,7 @@
 //! Requests in RocketMQ's protocol, and those about one queue.
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime};
 
 use serde::de::DeserializeOwned;
 use signpost_producer::MessageQueue;
@@ -11,7 +11,7 @@ use signpost_remoting::body::{LockBatch, QueueRef, Subscription};
 use signpost_remoting::broker::{
     ConsumerGroupHeader, GetGroupHeader, OffsetResponseHeader, SendBackHeader, TopicHeader,
 };
-use signpost_remoting::message::{FIXED_BYTES, StoredMessage};
+use signpost_remoting::message::{FIXED_BYTES, StoredMessage, unix_ms};
 use signpost_remoting::pull::{PullHeader, PullResponse, sys_flag};
 use signpost_remoting::{
     Client, ClientOptions, ExtFields, RemotingCommand, SigningKey, request, response,
@@ -119,12 +119,6 @@ pub enum StartFrom {
     Last,
     /// The first message that was stored at this time or later.
     Time(SystemTime),
-}
-
-/// A time in ms since 1970.
-pub(crate) fn unix_ms(time: SystemTime) -> i64 {
-    let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
 }
 
 /// How much a pull may bring.

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::SystemTime;
 
 use bytes::Bytes;
 use signpost_remoting::message::id::unique_id;
-use signpost_remoting::message::properties;
+use signpost_remoting::message::{properties, unix_ms};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout_at};
 
@@ -62,7 +62,7 @@ impl ProducerState {
         mode: CommunicationMode,
     ) -> Result<Outgoing, SendError> {
         let deadline = Instant::now() + self.config.send_timeout;
-        let born_timestamp_ms = wall_clock_ms();
+        let born_timestamp_ms = unix_ms(SystemTime::now());
         let next_id = || {
             let counter = self.counter.fetch_add(1, Ordering::Relaxed);
             unique_id(&self.process, born_timestamp_ms, counter)
@@ -147,12 +147,6 @@ impl ProducerState {
 /// The error of a send that fails before its first attempt.
 fn not_begun(cause: impl Into<Cause>) -> SendError {
     SendError::Failed { cause: cause.into(), attempts: Vec::new() }
-}
-
-/// Now, in ms since 1970.
-fn wall_clock_ms() -> i64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
 }
 
 impl Outgoing {

@@ -11,6 +11,7 @@ use signpost_client::WatchOptions;
 use signpost_remoting::Handler;
 use signpost_remoting::body::Subscription;
 use signpost_remoting::body::heartbeat::SUBSCRIBE_ALL;
+use signpost_remoting::message::unix_ms;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
@@ -18,7 +19,7 @@ use super::held::{Inbox, Shared};
 use super::progress_file::ProgressFile;
 use super::received::RETRY_PREFIX;
 use super::{Allocation, Consumer, PullConsumer};
-use crate::brokers::{Amount, StartFrom, unix_ms};
+use crate::brokers::{Amount, StartFrom};
 use crate::client::Client;
 use crate::error::{Error, check_group, check_name};
 

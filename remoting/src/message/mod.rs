@@ -18,6 +18,7 @@ pub mod sys_flag;
 mod tests;
 
 use std::net::{IpAddr, SocketAddr};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use smart_default::SmartDefault;
@@ -35,6 +36,12 @@ pub const MAX_PROPERTIES_BYTES: usize = 32_767;
 pub const FIXED_BYTES: usize = 91;
 /// What each IPv6 host adds to [`FIXED_BYTES`].
 const IPV6_EXTRA_BYTES: usize = 12;
+
+/// A time as messages and requests carry it: in ms since 1970.
+pub fn unix_ms(time: SystemTime) -> i64 {
+    let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
+    i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
+}
 
 /// A message as a broker stores it and a consumer receives it.
 #[derive(Debug, Clone, SmartDefault, PartialEq, Eq)]
