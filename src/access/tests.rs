@@ -5,7 +5,6 @@ use clap::CommandFactory as _;
 use serde_json::{Value, json};
 use signpost_client::types::{AccessRole, ProofAdded, ProofEntry, headers};
 use signpost_testkit::name_cluster::{FakeCluster, Scripted, SeenRequest};
-use tokio::net::TcpListener;
 
 use super::*;
 use crate::cli::Cli;
@@ -26,15 +25,8 @@ impl Stage {
     async fn new() -> Self {
         let dir = tempfile::tempdir().expect("a directory");
         std::fs::write(dir.path().join("token"), format!("{TOKEN}\n")).expect("written");
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let namesrv = listener.local_addr().expect("an address").to_string();
         let replica = FakeCluster::new(1);
-        let serving = replica.clone();
-        tokio::spawn(async move {
-            while let Ok((stream, _)) = listener.accept().await {
-                tokio::spawn(serving.clone().serve(0, Box::new(stream)));
-            }
-        });
+        let (namesrv, _) = replica.listen(None).await;
         Self { replica, namesrv, dir }
     }
 

@@ -1,7 +1,6 @@
 //! Reads from a broker with one queue, on RocketMQ's wire.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
@@ -9,14 +8,15 @@ use signpost_client::Options;
 use signpost_remoting::message::StoredMessage;
 use signpost_remoting::pull::{PullHeader, PullResponse, sys_flag};
 use signpost_remoting::{
-    Client, ClientOptions, Connection, ExtFields, Handler, RemotingCommand, Reply, ServerLimits,
-    request, response, serve,
+    Client, ClientOptions, Connection, ExtFields, Handler, RemotingCommand, Reply, request,
+    response,
 };
+use signpost_testkit::requests::serve_at;
 use signpost_testkit::wait::{PATIENCE, until};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
-use tokio_util::sync::{CancellationToken, DropGuard};
+use tokio_util::sync::DropGuard;
 
 use super::StartAt;
 use super::queue::{GROUP, Place, Queue, QueueReader};
@@ -74,19 +74,9 @@ impl Handler for Broker {
 /// A broker with a message for each tag, and its queue.
 async fn stage(tags: &[&'static str]) -> (Arc<Broker>, Queue, DropGuard) {
     let broker = Arc::new(Broker(Mutex::new(tags.to_vec())));
-    let (address, stop) = serve_at("127.0.0.1:0", &broker).await;
+    let (address, stop) = serve_at("127.0.0.1:0", broker.clone()).await;
     let queue = Queue { topic: "t".into(), broker: "b".into(), address: Some(address), id: 2 };
     (broker, queue, stop)
-}
-
-/// Serves until the guard is dropped.
-async fn serve_at(address: &str, broker: &Arc<Broker>) -> (String, DropGuard) {
-    let listener = TcpListener::bind(address).await.expect("a port");
-    let address = listener.local_addr().expect("an address").to_string();
-    let stop = CancellationToken::new();
-    let limits = ServerLimits { drain: Duration::ZERO, ..ServerLimits::default() };
-    tokio::spawn(serve(listener, Arc::clone(broker) as _, limits, stop.clone()));
-    (address, stop.drop_guard())
 }
 
 fn reader(from: StartAt, tags: Option<&str>) -> (QueueReader, mpsc::Receiver<ShownMessage>) {
@@ -137,7 +127,7 @@ async fn what_arrives_is_shown_once_over_a_broker_s_restart() {
     drop(stop);
     until("its port closes", async || TcpStream::connect(&address).await.err().ok_or("open")).await;
     broker.0.lock().extend(["C", "D"]);
-    let (_, _stop) = serve_at(&address, &broker).await;
+    let (_, _stop) = serve_at(&address, broker.clone()).await;
     assert_eq!([next().await, next().await], [7, 8]);
     following.abort();
 }

@@ -6,7 +6,7 @@ use bytes::{Bytes, BytesMut};
 use signpost_remoting::pull::{PullHeader, sys_flag};
 use signpost_remoting::send::SendHeader;
 use signpost_remoting::{
-    Connection, FrameCodec, RemotingCommand, Reply, ServerLimits, request, serve,
+    Connection, FrameCodec, Handler, RemotingCommand, Reply, ServerLimits, request, serve,
 };
 use tokio::net::TcpListener;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -15,9 +15,14 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 pub async fn answer_with(
     answer: impl Fn(&Connection, RemotingCommand) -> Reply + Send + Sync + 'static,
 ) -> (String, DropGuard) {
-    let port = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    serve_at("127.0.0.1:0", Arc::new(answer)).await
+}
+
+/// The same for any address and handler.
+pub async fn serve_at(address: &str, handler: Arc<dyn Handler>) -> (String, DropGuard) {
+    let port = TcpListener::bind(address).await.expect("a port");
     let (address, stop) = (port.local_addr().expect("it is bound"), CancellationToken::new());
-    tokio::spawn(serve(port, Arc::new(answer), ServerLimits::default(), stop.clone()));
+    tokio::spawn(serve(port, handler, ServerLimits::default(), stop.clone()));
     (address.to_string(), stop.drop_guard())
 }
 

@@ -2,35 +2,18 @@
 
 use std::sync::Arc;
 
-use signpost_client::tls::{AcceptedStream, ServerCheck, TlsClient, TlsKeys, TlsPeer};
+use signpost_client::tls::{ServerCheck, TlsClient};
 use signpost_client::types::TopicConfig;
 use signpost_client::{Client, Options, ReadMode, TlsDialer};
 use signpost_testkit::certificates::TestAuthority;
 use signpost_testkit::name_cluster::{FakeCluster, Scripted};
-use tokio::net::TcpListener;
-use tokio::sync::watch;
 
 use crate::{broker, cluster_with_route, registration};
-
-/// Serves replica 0 on a port. Returns its address, and what the latest connection has proved.
-async fn listen(fake: &FakeCluster, keys: Option<TlsKeys>) -> (String, watch::Receiver<TlsPeer>) {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let (address, fake) = (listener.local_addr().unwrap().to_string(), fake.clone());
-    let (peers, latest) = watch::channel(TlsPeer::default());
-    tokio::spawn(async move {
-        while let Ok((stream, _)) = listener.accept().await {
-            let stream = AcceptedStream::new(stream, keys.clone());
-            peers.send_replace(stream.peer());
-            tokio::spawn(fake.clone().serve(0, Box::new(stream)));
-        }
-    });
-    (address, latest)
-}
 
 #[tokio::test]
 async fn over_real_tcp() {
     let fake = cluster_with_route(1);
-    let (address, _) = listen(&fake, None).await;
+    let (address, _) = fake.listen(None).await;
     let client = Client::new([format!("http://{address}")], Options::default()).unwrap();
     let mut registration = registration(1);
     registration.topics.extend((0..5000).map(|n| (format!("topic-{n}"), TopicConfig::default())));
@@ -43,7 +26,7 @@ async fn over_real_tcp() {
 async fn over_tls_a_client_shows_its_certificate_and_token_to_trusted_replicas_alone() {
     let (authority, fake) = (TestAuthority::new(), FakeCluster::new(1));
     fake.script(0, [Scripted { body: r#"{"ok":true}"#.into(), ..Scripted::problem(200, "") }]);
-    let (address, peer) = listen(&fake, Some(authority.keys(&["127.0.0.1"]))).await;
+    let (address, peer) = fake.listen(Some(authority.keys(&["127.0.0.1"]))).await;
 
     let client = |keys| {
         let dialer = TlsDialer::new(TlsClient::new(keys, ServerCheck::Host));

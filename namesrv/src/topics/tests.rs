@@ -7,11 +7,10 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use parking_lot::Mutex;
 use signpost_remoting::{
-    Connection, Handler, RemotingCommand, Reply, ServerLimits, SigningKey, request, response, serve,
+    Connection, Handler, RemotingCommand, Reply, SigningKey, request, response,
 };
+use signpost_testkit::requests::serve_at;
 use signpost_testkit::wait::until_true;
-use tokio::net::TcpListener;
-use tokio_util::sync::CancellationToken;
 
 use super::pending::{self, PENDING_TOPICS, is_any};
 use crate::answers::{QueueChange, TopicChange, TopicChanged};
@@ -122,11 +121,10 @@ fn put(broker: &str, write_queues: Option<u32>) -> TopicChange {
 }
 
 async fn listen(at: &str, broker: Broker) -> (SocketAddr, Arc<Broker>) {
-    let listener = TcpListener::bind(at).await.expect("a free port");
-    let address = listener.local_addr().expect("bound");
-    let (broker, stop) = (Arc::new(broker), CancellationToken::new());
-    tokio::spawn(serve(listener, broker.clone(), ServerLimits::default(), stop));
-    (address, broker)
+    let broker = Arc::new(broker);
+    let (address, stop) = serve_at(at, broker.clone()).await;
+    stop.disarm();
+    (address.parse().expect("an address"), broker)
 }
 
 fn asked(broker: &Broker) -> Vec<Asked> {

@@ -11,7 +11,10 @@ use hyper::{Method, Request, Response};
 use hyper_util::rt::TokioIo;
 use serde_json::to_string;
 use signpost_client::BoxedStream;
+use signpost_client::tls::{AcceptedStream, TlsKeys, TlsPeer};
 use signpost_client::types::{ClusterStatus, Member, Routes, headers};
+use tokio::net::TcpListener;
+use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::tables::{Outcome, refusal};
@@ -20,8 +23,23 @@ use super::{FakeCluster, Mode, SeenRequest, State};
 type Answer = Response<Full<Bytes>>;
 
 impl FakeCluster {
+    /// Serves replica 0 on a port. Returns its address, and what the latest connection has proved.
+    pub async fn listen(&self, keys: Option<TlsKeys>) -> (String, watch::Receiver<TlsPeer>) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let (address, fake) = (listener.local_addr().expect("bound").to_string(), self.clone());
+        let (peers, latest) = watch::channel(TlsPeer::default());
+        tokio::spawn(async move {
+            while let Ok((stream, _)) = listener.accept().await {
+                let stream = AcceptedStream::new(stream, keys.clone());
+                peers.send_replace(stream.peer());
+                tokio::spawn(fake.clone().serve(0, Box::new(stream)));
+            }
+        });
+        (address, latest)
+    }
+
     /// Serves one connection to a replica.
-    pub async fn serve(self, replica: usize, stream: BoxedStream) {
+    pub(super) async fn serve(self, replica: usize, stream: BoxedStream) {
         let service = service_fn(|request| self.clone().answer(replica, request));
         let connection = hyper::server::conn::http1::Builder::new()
             .serve_connection(TokioIo::new(stream), service);
