@@ -134,12 +134,12 @@ impl Entry {
     }
 
     /// Whether a heartbeat comes in time, has the time-out and the master epoch of the previous one, and is not the first
-    /// since the broker ceased to count as stopping.
+    /// that reports messages, or the first since the broker ceased to count as stopping.
     fn expects(&self, timeout: Duration, progress: Option<Progress>, now: Duration) -> bool {
-        let epoch = |progress: Option<Progress>| Some(progress?.epoch);
+        let stage = |log: Option<Progress>| Some((log?.epoch, log?.max_offset > 0));
         now < self.at + timeout
             && timeout == self.beat.timeout
-            && epoch(progress) == epoch(self.beat.progress)
+            && stage(progress) == stage(self.beat.progress)
             && self.is_stopping(now) == self.is_stopping(self.at)
     }
 }

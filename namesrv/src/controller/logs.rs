@@ -1,5 +1,5 @@
 //! Whether a member has lost a part of its log, and what its group records so that this can be found out later. Heartbeats
-//! are exact, but a replica forgets them when it restarts. The group's record is older, and lasts. The functions are pure.
+//! are exact, but a replica forgets them when it restarts. The record lags behind, but is stored. The functions are pure.
 
 use std::collections::BTreeMap;
 
@@ -8,18 +8,20 @@ use super::heartbeats::{Heard, length};
 use crate::routes::group::{ElectionCause, Group, GroupChange, Progress};
 
 impl GroupEvidence {
-    /// Whether this member has less of its log than it had, and another member has more. As the master it would make that
-    /// one cut its log. A stock broker that starts is suspect until its first heartbeat.
+    /// Whether this member has lost all of its log, or a part that another member has. As the master it would make the
+    /// others cut their logs. A stock broker that starts is suspect until its first heartbeat.
     pub(super) fn has_lost_messages(&self, group: &Group, id: u64) -> bool {
         let Some(heard) = self.of(group, id) else { return false };
         let (log, former) = (heard.beat.progress, self.former_log(group, id));
         let others = group.members.keys().filter(|other| **other != id);
         let lengths = others.filter_map(|other| match length(self.reported_log(group, *other)) {
-            // An empty log is more likely on a volume that is not mounted than gone.
+            // Its volume may only be unmounted, so its messages may still exist.
             Some(0) => length(group.logs.get(other).copied()).or(Some(0)),
             reported => reported.or(length(self.former_log(group, *other))),
         });
-        log < former && length(log) < lengths.max().min(length(former))
+        // A stock broker keeps its epochs in another file than its log, so an empty log may have any epoch.
+        let has_lost_all = length(log) <= Some(0) && group.logs.contains_key(&id);
+        has_lost_all || (log < former && length(log) < lengths.max().min(length(former)))
     }
 
     /// Whether this member's log cannot be checked, because no replica has heard it, as right after their restart.
@@ -27,8 +29,8 @@ impl GroupEvidence {
         self.of(group, id).is_none() && group.logs.contains_key(&id)
     }
 
-    /// Records the logs that have grown. With `only_urgent` it leaves out a log that has a record, as long as its member and
-    /// the master run and lack nothing.
+    /// The change that records the logs that have grown. A record is urgent if it is a member's first in a master epoch, or
+    /// if that member or the master is down or has a shorter log than before.
     pub(super) fn next_record(&self, group: &Group, only_urgent: bool) -> Option<GroupChange> {
         let master = group.master()?;
         // Without a record, what a member had before its start may belong to an earlier group of this name.
@@ -40,10 +42,13 @@ impl GroupEvidence {
         };
         let of_master = longest(master)?;
         let grown = group.members.keys().filter_map(|id| {
-            // A slave will cut whatever the master does not have. Only logs of one epoch can be compared.
-            let log = longest(*id).filter(|log| log.epoch == of_master.epoch)?.min(of_master);
+            // A slave will cut whatever the master does not have. In an older epoch, nobody knows where until it is in sync.
+            let is_in_sync = group.in_sync.contains(id);
+            let mut log = longest(*id).filter(|log| is_in_sync || log.epoch == of_master.epoch)?;
+            log.max_offset = log.max_offset.min(of_master.max_offset);
             let recorded = group.logs.get(id).copied();
-            let can_wait = only_urgent && recorded.is_some() && is_well(*id) && is_well(master);
+            let is_first = recorded.is_none_or(|recorded| recorded.epoch < log.epoch);
+            let can_wait = only_urgent && !is_first && is_well(*id) && is_well(master);
             (log.max_offset > 0 && Some(log) > recorded && !can_wait).then_some((*id, log))
         });
         let (logs, master_epoch): (BTreeMap<_, _>, _) = (grown.collect(), group.master_epoch);

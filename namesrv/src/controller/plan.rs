@@ -126,9 +126,8 @@ pub(super) fn why_no_master(group: &Group, evidence: &GroupEvidence) -> Option<S
             let mut needed = group.in_sync.iter().filter(is_needed);
             if let Some(id) = needed.find(|id| evidence.has_lost_messages(group, **id)) {
                 return Some(format!(
-                    "member {id} has restarted and has not reported all of its former log, of which another member has \
-                     more. Stop it, and start it with its former store. Or start all others, and if none is elected, choose \
-                     the latest log with {FORCE}"
+                    "member {id} has restarted and has not reported all of its former log. Stop it, and start it with its \
+                     former store. Or start all others, and if none is elected, choose the latest log with {FORCE}"
                 ));
             }
             let cause = evidence.master_end(group)?;

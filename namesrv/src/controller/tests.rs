@@ -35,6 +35,11 @@ fn heard(id: u64, seconds_ago: u32) -> Heard {
     Heard { beat: beat(id), age, open_for, is_stopping: false, before_start: None }
 }
 
+fn reporting(id: u64, epoch: i32, length: Option<i64>) -> Heard {
+    let progress = length.map(|max_offset| Progress { epoch, max_offset });
+    Heard { beat: Beat { progress, ..beat(id) }, ..heard(id, 0) }
+}
+
 fn closed(id: u64, seconds_ago: u32) -> Heard {
     Heard { open_for: None, ..heard(id, seconds_ago) }
 }
@@ -162,8 +167,7 @@ fn a_group_whose_brokers_know_a_later_epoch_elects_nobody_by_what_it_knew() {
     assert_eq!(next_change(&adopted, &evidence, 7, Some(2)), None);
     let awaiting = Group { mastership: Mastership::Awaited("a:2".into()), ..adopted };
     let with = |fourth| election(&awaiting, vec![heard(1, 0), heard(2, 0), heard(3, 0), fourth]);
-    let ahead = Beat { progress: Some(Progress { epoch: 1, max_offset: 101 }), ..beat(4) };
-    assert_eq!((with(closed(4, 0)), with(Heard { beat: ahead, ..heard(4, 0) })), (None, None));
+    assert_eq!((with(closed(4, 0)), with(reporting(4, 1, Some(101)))), (None, None));
     assert_eq!(with(heard(4, 0)), Some((2, ElectionCause::First)));
     let five = judged(&awaiting, (1..=5).map(|id| heard(id, 0)).collect(), 60, None);
     let change = next_change(&awaiting, &five, 7, None);
@@ -172,10 +176,7 @@ fn a_group_whose_brokers_know_a_later_epoch_elects_nobody_by_what_it_knew() {
 
 #[test]
 fn a_broker_at_the_awaited_address_is_not_elected_without_the_messages() {
-    let with = |id, bytes: Option<i64>| {
-        let progress = bytes.map(|max_offset| Progress { epoch: -1, max_offset });
-        Heard { beat: Beat { progress, ..beat(id) }, ..heard(id, 0) }
-    };
+    let with = |id, bytes| reporting(id, -1, bytes);
     for (master_epoch, own, slave, is_elected) in [
         (0, None, None, false),
         (0, Some(0), None, true),
@@ -212,14 +213,13 @@ fn a_slave_that_returns_with_less_of_its_log_is_not_elected() {
         let elected = election(&group(), all.of("a", 60 * SECOND).collect());
         assert_eq!(elected.is_some(), is_elected, "{why}");
     }
-    let starting = Heard { beat: Beat { progress: None, ..beat(2) }, ..heard(2, 0) };
-    let reports = vec![heard(1, 10), closed(2, 10), starting];
+    let reports = vec![heard(1, 10), closed(2, 10), reporting(2, 1, None)];
     assert_eq!(election(&group(), reports), None, "only another replica knows its former log");
 }
 
 #[test]
 fn the_recorded_logs_outlast_the_heartbeats_and_allow_what_a_slave_must_cut() {
-    let with = |id, n| Heard { beat: Beat { progress: Some(log(n)), ..beat(id) }, ..heard(id, 0) };
+    let with = |id, length| reporting(id, 1, Some(length));
     let after = |group: &Group, change| Group::after(Some(group), (2, "C", &change), None);
     let record = |group: &Group, all: &[Heard]| {
         GroupEvidence::new(group, all.to_vec()).next_record(group, true)
@@ -232,6 +232,8 @@ fn the_recorded_logs_outlast_the_heartbeats_and_allow_what_a_slave_must_cut() {
         let urgent = GroupChange::RecordLogs { master_epoch: 1, logs: [(2, log(100))].into() };
         assert_eq!(record(&group, &[heard(1, 0), slave]), Some(urgent));
     }
+    assert!(record(&group, &[reporting(1, 2, Some(90))]).is_some(), "a new epoch cannot wait");
+    assert!(GroupEvidence::new(&group, [reporting(1, 2, Some(0))]).has_lost_messages(&group, 1));
     for (reports, is_elected, why) in [
         (vec![with(2, 89)], false, "it has not copied all again"),
         (vec![with(2, 90)], true, "it has all that it had"),
@@ -250,12 +252,14 @@ fn the_recorded_logs_outlast_the_heartbeats_and_allow_what_a_slave_must_cut() {
 #[tokio::test(start_paused = true)]
 async fn a_growing_log_is_recorded_at_first_and_then_every_five_minutes() {
     let scene = lone_leader_of_a_pair();
-    for (length, recorded) in [(1, 1), (2, 1), (3, 3)] {
+    for (length, seconds, recorded) in
+        [(0, 5, None), (1, 3, Some(1)), (2, 280, Some(1)), (3, 20, Some(3))]
+    {
         let (address, timeout, progress) = ("a-1:10911".into(), 600 * SECOND, Some(log(length)));
         let beat = Beat { address, timeout, progress, is_callable: false, ..beat(1) };
         scene.service.controller.hear(0, "a", beat);
-        sleep(110 * SECOND).await;
-        assert_eq!(scene.tables().group("a").unwrap().logs[&1], log(recorded));
+        sleep(seconds * SECOND).await;
+        assert_eq!(scene.tables().group("a").unwrap().logs.get(&1).copied(), recorded.map(log));
     }
 }
 
