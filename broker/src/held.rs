@@ -4,6 +4,7 @@
 //! connections. Source: RocketMQ `PullRequestHoldService`.
 
 use std::collections::BTreeMap;
+use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -34,24 +35,18 @@ pub(crate) struct HeldPulls {
     pub(crate) end: CancellationToken,
 }
 
-/// A pull that waits at a queue, until this is dropped.
-#[derive(Debug)]
-pub(crate) struct HeldPull<'a> {
-    held: &'a HeldPulls,
-    connection: u64,
-    topic: String,
-    queue_id: i32,
-    /// Notified when a message has arrived at the queue.
-    pub(crate) arrived: Arc<Notify>,
-}
-
 impl HeldPulls {
     pub(crate) fn new(limit: usize, limit_per_connection: usize) -> Self {
         Self { limit, limit_per_connection, ..Self::default() }
     }
 
-    /// Lets a pull wait; None if too many wait, in all or on this connection.
-    pub(crate) fn hold(&self, connection: u64, topic: &str, queue_id: i32) -> Option<HeldPull<'_>> {
+    /// Lets a pull wait for a message until the guard is dropped; None if too many wait, in all or on this connection.
+    pub(crate) fn hold(
+        &self,
+        connection: u64,
+        topic: &str,
+        queue_id: i32,
+    ) -> Option<impl Deref<Target = Arc<Notify>>> {
         let mut waiters = self.waiters.lock();
         let mine = waiters.connections.get(&connection).copied().unwrap_or_default();
         if self.count() >= self.limit || mine >= self.limit_per_connection {
@@ -62,8 +57,25 @@ impl HeldPulls {
         let (arrived, count) = queues.entry(queue_id).or_default();
         *count += 1;
         self.count.fetch_add(1, Ordering::Release);
-        let (topic, arrived) = (topic.to_owned(), arrived.clone());
-        Some(HeldPull { held: self, connection, topic, queue_id, arrived })
+        Some(scopeguard::guard(arrived.clone(), move |_| self.release(connection, topic, queue_id)))
+    }
+
+    fn release(&self, connection: u64, topic: &str, queue_id: i32) {
+        let mut waiters = self.waiters.lock();
+        match waiters.connections.get_mut(&connection) {
+            Some(count @ 2..) => *count -= 1,
+            _ => drop(waiters.connections.remove(&connection)),
+        }
+        if let Some(queues) = waiters.queues.get_mut(topic) {
+            match queues.get_mut(&queue_id) {
+                Some((_, count @ 2..)) => *count -= 1,
+                _ => drop(queues.remove(&queue_id)),
+            }
+            if queues.is_empty() {
+                waiters.queues.remove(topic);
+            }
+        }
+        self.count.fetch_sub(1, Ordering::Release);
     }
 
     /// The number of waiting pulls.
@@ -91,26 +103,6 @@ impl HeldPulls {
     }
 }
 
-impl Drop for HeldPull<'_> {
-    fn drop(&mut self) {
-        let mut waiters = self.held.waiters.lock();
-        match waiters.connections.get_mut(&self.connection) {
-            Some(count @ 2..) => *count -= 1,
-            _ => drop(waiters.connections.remove(&self.connection)),
-        }
-        if let Some(queues) = waiters.queues.get_mut(&self.topic) {
-            match queues.get_mut(&self.queue_id) {
-                Some((_, count @ 2..)) => *count -= 1,
-                _ => drop(queues.remove(&self.queue_id)),
-            }
-            if queues.is_empty() {
-                waiters.queues.remove(&self.topic);
-            }
-        }
-        self.held.count.fetch_sub(1, Ordering::Release);
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -123,7 +115,7 @@ mod tests {
         assert!(held.hold(1, "U", 0).is_none(), "two for each connection");
         let other = held.hold(2, "T", 0).unwrap();
         assert!(held.hold(3, "U", 0).is_none(), "three in all");
-        let arrived = [&here, &there, &other].map(|pull| pull.arrived.notified());
+        let arrived = [&here, &there, &other].map(|pull| pull.notified());
         held.wake("U", None);
         held.wake("T", Some(0));
         let woken = arrived.map(|one| futures_util::FutureExt::now_or_never(one).is_some());

@@ -137,14 +137,15 @@ impl Service {
         connection: u64,
         deadline: Instant,
     ) -> Result<Batch, Refused> {
-        let held = self.held.hold(connection, &pull.topic, pull.queue_id).ok_or_else(|| {
+        let topic = pull.topic.clone();
+        let held = self.held.hold(connection, &topic, pull.queue_id).ok_or_else(|| {
             // Stock clients come back after 20 ms on this code, after 1 to 3 s on others.
             let text = "too many pulls are waiting for messages";
             Refused::new(response::FLOW_CONTROL, text)
         })?;
         loop {
             // Enabled before the read, so that a message that arrives during the read wakes this pull.
-            let mut arrived = std::pin::pin!(held.arrived.notified());
+            let mut arrived = std::pin::pin!(held.notified());
             arrived.as_mut().enable();
             let mut confirmations = self.reader.confirmations();
             let mut batch = self.read(pull).await?;
