@@ -234,9 +234,7 @@ impl LockedGroup<'_> {
             }
             former_epoch = (group.master() == Some(id)).then_some(group.master_epoch);
         }
-        if !self.group().is_ok_and(|(group, _)| group.is_at(id, &address)) {
-            self.write(GroupChange::Join { id, address }).await?;
-        }
+        self.write(GroupChange::Join { id, address }).await?;
         let mut state = self.look().await?;
         if let Some(epoch) = former_epoch {
             state.evidence.master_end = Some((epoch, ElectionCause::Restarted));
@@ -321,6 +319,14 @@ impl LockedGroup<'_> {
     }
 
     async fn write(&self, change: GroupChange) -> Result<Written, ServiceError> {
+        // A broker that waits for a master repeats its requests. That must not fill the log.
+        if let GroupChange::ClaimId { .. } | GroupChange::Join { .. } = change
+            && let Ok((group, index)) = self.group()
+            && let Ok(Some(after)) = Group::after(Some(&group), (0, &self.cluster, &change), None)
+            && after == *group
+        {
+            return Ok(Written { index, changed: 0 });
+        }
         let (cluster, name) = (self.cluster.clone(), self.name.to_owned());
         let command = RouteCommand::ChangeGroup { cluster, name, change };
         self.service.proposals.write(self.caller, command, self.deadline).await

@@ -81,11 +81,9 @@ fn next_master(
         // Under its old epoch it would note another beginning of that epoch, and slaves could not follow it.
         (Some(cause @ ElectionCause::Restarted), None) => {
             // A stock broker reports its log only later. It is elected now, and told when its log has been checked.
-            let is_refused = match evidence.reported_log(group, master) {
-                Some(_) => evidence.has_lost_messages(group, master),
-                None => evidence.is_unchecked(group, master),
-            };
-            (!is_refused).then_some((master, cause))
+            let is_reported = evidence.reported_log(group, master).is_some();
+            let is_short = is_reported && evidence.has_lost_messages(group, master);
+            (!is_short && !evidence.is_unchecked(group, master)).then_some((master, cause))
         }
         (Some(_), None) => None,
         (None, _) => {

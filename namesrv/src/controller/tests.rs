@@ -11,6 +11,7 @@ use super::heartbeats::Heartbeats;
 use super::plan::next_change;
 use super::*;
 use crate::access::{ACCESS_VERSION, Identity};
+use crate::answers::Written;
 use crate::fake_log::{Rounds, Scene, by, master, registration};
 use crate::liveness::evidence::Dialled;
 use crate::routes::RouteTables;
@@ -428,7 +429,7 @@ async fn a_leader_elects_nobody_in_a_new_term_until_it_has_caught_up() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_master_that_is_not_elected_again_yet_is_refused_without_a_log_entry() {
+async fn the_repeated_requests_of_brokers_that_wait_for_an_election_write_no_log_entry() {
     let (scene, change) = (Scene::new(), GroupChange::Adopt { master_epoch: 2 });
     scene.log.apply(RouteCommand::SetClusterVersion(ACCESS_VERSION));
     scene.log.add_pair(&scene.service, "a", false);
@@ -438,6 +439,8 @@ async fn a_master_that_is_not_elected_again_yet_is_refused_without_a_log_entry()
     let call = GroupCall::SetInSync { master: 1, master_epoch: 2, in_sync_epoch: 2, members };
     let answer = caller.call_group::<GroupState>((None, "a".into()), call, scene.deadline()).await;
     assert!(answer.unwrap_err().to_string().contains("not its master"));
+    let claim = GroupCall::ClaimId { id: 2, check_code: "a-2:10911".into() };
+    caller.call_group::<Written>((None, "a".into()), claim, scene.deadline()).await.unwrap();
     assert_eq!(scene.log.proposed(), []);
 }
 
