@@ -55,6 +55,8 @@ pub struct GroupMember {
     pub log_epoch: Option<i32>,
     /// The length of its log then, in bytes.
     pub max_offset: Option<i64>,
+    /// The length that its log is known to have had, if it reports less now, or nothing.
+    pub former_max_offset: Option<i64>,
 }
 
 /// An election that has taken place.

@@ -106,7 +106,8 @@ pub(crate) async fn run(options: &GroupsArgs, format: Format) -> Result<u8, Fail
 fn members(groups: &[GroupEntry]) -> String {
     let mut table =
         Table::new(["GROUP", "ID", "ADDRESS", "ROLE", "ALIVE", "LOG EPOCH", "LOG BYTES", "BEHIND"]);
-    for group in groups {
+    let mut notes = Vec::new();
+    for group @ GroupEntry { name, problem, .. } in groups {
         let master = group.members.iter().find(|member| Some(member.id) == group.master);
         let end = master.and_then(|master| master.max_offset);
         for member in &group.members {
@@ -116,13 +117,14 @@ fn members(groups: &[GroupEntry]) -> String {
                 [cell(member.log_epoch), cell(member.max_offset), cell(behind)];
             let (role, alive) = (role(group, member), if member.alive { "yes" } else { "no" });
             let GroupMember { id, address, .. } = member;
-            table.row([&group.name, id, address, &role, &alive, &epoch, &bytes, &behind]);
+            table.row([name, id, address, &role, &alive, &epoch, &bytes, &behind]);
+            let had = |bytes| format!("member {id} of {name} had at least {bytes} bytes before\n");
+            notes.extend(member.former_max_offset.map(had));
         }
+        notes
+            .extend(problem.iter().map(|why| format!("{name} has no master that serves: {why}\n")));
     }
-    let problems = groups.iter().filter_map(|GroupEntry { name, problem, .. }| {
-        Some(format!("{name} has no master that serves: {}\n", problem.as_ref()?))
-    });
-    table.to_string() + &problems.collect::<String>()
+    table.to_string() + &notes.concat()
 }
 
 fn role(group: &GroupEntry, member: &GroupMember) -> String {

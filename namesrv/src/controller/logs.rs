@@ -59,6 +59,12 @@ impl GroupEvidence {
         self.of(group, id)?.beat.progress
     }
 
+    /// The length that this member's log is known to have had, if it reports less now, or nothing.
+    pub(crate) fn former_length(&self, group: &Group, id: u64) -> Option<i64> {
+        let reported = length(self.reported_log(group, id));
+        length(self.former_log(group, id)).filter(|former| Some(*former) > reported)
+    }
+
     /// What this member is known to have had, unless an operator has accepted the loss.
     fn former_log(&self, group: &Group, id: u64) -> Option<Progress> {
         let before_start = self.of(group, id).and_then(|heard| heard.before_start);

@@ -235,6 +235,15 @@ fn the_recorded_logs_outlast_the_heartbeats_and_allow_what_a_slave_must_cut() {
     }
     assert!(record(&group, &[reporting(1, 2, Some(90))]).is_some(), "a new epoch cannot wait");
     assert!(GroupEvidence::new(&group, [reporting(1, 2, Some(0))]).has_lost_messages(&group, 1));
+    let idle = record(&group, &[reporting(1, 2, Some(95)), closed(2, 0), closed(4, 0)]).unwrap();
+    let logs = after(&group, idle).unwrap().unwrap().logs;
+    assert_eq!((logs[&2], logs.get(&4)), (log(95), None), "an older epoch counts only in sync");
+    let evidence = GroupEvidence::new(&group, [with(1, 90), with(2, 89)]);
+    assert_eq!([1, 2, 3].map(|id| evidence.former_length(&group, id)), [None, Some(90), Some(80)]);
+    for (heard, is_elected) in [(vec![], false), (vec![with(1, 90)], true)] {
+        let restarted = GroupEvidence { heard, master_end: Some((1, ElectionCause::Restarted)) };
+        assert_eq!(next_change(&group, &restarted, 0, None).is_some(), is_elected);
+    }
     for (reports, is_elected, why) in [
         (vec![with(2, 89)], false, "it has not copied all again"),
         (vec![with(2, 90)], true, "it has all that it had"),

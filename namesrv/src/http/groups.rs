@@ -62,6 +62,7 @@ fn entry(state: &GroupState) -> types::GroupEntry {
             heard_ms: heard.map(|heard| milliseconds(heard.age)),
             log_epoch: progress.map(|progress| progress.epoch),
             max_offset: progress.map(|progress| progress.max_offset),
+            former_max_offset: evidence.former_length(group, *id),
         }
     });
     let elections = group.elections.iter().map(|election| types::Election {
