@@ -83,7 +83,7 @@ impl Checkpointer {
     pub(super) fn checkpoint(&mut self) -> Result<(), StoreError> {
         self.log.failure.check()?;
         let is_news = {
-            let queues = self.derived.queues();
+            let queues = self.derived.queues.read();
             queues.log_end != self.reached || !queues.deleted.is_empty()
         };
         if is_news {

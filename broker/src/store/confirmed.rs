@@ -25,7 +25,7 @@ impl Reader {
     /// This broker is not the master any more: what it stores from now on is not confirmed.
     pub(crate) fn end_confirming(&self) {
         self.confirm(|confirmed| {
-            let stored = self.0.derived.queues().log_end;
+            let stored = self.0.derived.queues.read().log_end;
             *confirmed = Confirmed { epoch: 0, offset: confirmed.offset.min(stored) };
         });
     }
@@ -38,7 +38,7 @@ impl Reader {
     /// The log offset up to which consumers may read.
     pub(crate) fn confirmed_end(&self) -> u64 {
         let confirmed = self.0.confirmed.borrow().offset;
-        confirmed.min(self.0.derived.queues().log_end)
+        confirmed.min(self.0.derived.queues.read().log_end)
     }
 
     /// How far the log is written, synced or not, and its changes.
@@ -53,7 +53,7 @@ impl Reader {
 
     /// The log offset of the first segment.
     pub(crate) fn log_start(&self) -> u64 {
-        self.0.derived.queues().log_min
+        self.0.derived.queues.read().log_min
     }
 
     /// Where the segment begins that holds this log offset.
@@ -63,7 +63,7 @@ impl Reader {
 
     /// First and next offset of a queue, with the messages that are not confirmed.
     pub(crate) fn stored_bounds(&self, topic: &str, queue_id: i32) -> QueueBounds {
-        self.0.derived.queues().bounds(topic, queue_id)
+        self.0.derived.queues.read().bounds(topic, queue_id)
     }
 
     /// First and next offset of a queue, as consumers see it.
@@ -71,7 +71,7 @@ impl Reader {
         let derived = &self.0.derived;
         // The confirm offset is read last. It may fall from `u64::MAX` to the end of the log, but not below.
         let (bounds, log_end) = {
-            let queues = derived.queues();
+            let queues = derived.queues.read();
             (queues.bounds(topic, queue_id), queues.log_end)
         };
         let confirmed = self.0.confirmed.borrow().offset;
@@ -100,7 +100,7 @@ impl Reader {
 
     /// The topics that have a message at this log offset or after it, each with its highest queue.
     pub(crate) fn topics_since(&self, log_offset: u64) -> Vec<(String, i32)> {
-        let queues = self.0.derived.queues();
+        let queues = self.0.derived.queues.read();
         let is_used = |queue: &Queue| queue.min < queue.next() && queue.last_physical >= log_offset;
         let used = queues.topics.iter().filter(|(_, of_topic)| of_topic.values().any(is_used));
         used.filter_map(|(topic, of_topic)| Some((topic.clone(), *of_topic.last_key_value()?.0)))
@@ -125,7 +125,7 @@ impl Derived {
             let is_beyond = match self.entry(topic, queue_id, middle)? {
                 Some(one) => one.physical_offset + u64::from(one.bytes) > log_offset,
                 // It was removed meanwhile: as old, or with the end of its queue.
-                None => middle >= self.queues().bounds(topic, queue_id).min_offset,
+                None => middle >= self.queues.read().bounds(topic, queue_id).min_offset,
             };
             (low, high) = if is_beyond { (low, middle) } else { (middle + 1, high) };
         }

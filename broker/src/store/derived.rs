@@ -9,7 +9,7 @@ use std::io;
 use std::io::ErrorKind::{NotFound, UnexpectedEof};
 use std::sync::Arc;
 
-use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use parking_lot::{Mutex, RwLock};
 
 use super::StoreOptions;
 use super::checkpoint::{self, CHECKPOINT_FILE};
@@ -26,7 +26,7 @@ pub(super) const QUEUES_DIRECTORY: &str = "consumequeue";
 
 /// Queues and index.
 pub(super) struct Derived {
-    queues: RwLock<Queues>,
+    pub(super) queues: RwLock<Queues>,
     pub(super) index: Mutex<Index>,
     pub(super) files: OpenFiles,
     /// Size of a new file of a queue.
@@ -57,7 +57,7 @@ impl Derived {
         if self.files.disk.read(CHECKPOINT_FILE)?.is_some_and(|bytes| !bytes.is_empty()) {
             self.files.disk.replace(CHECKPOINT_FILE, b"")?;
         }
-        *self.queues_mut() = Queues { log_min, log_end: log_min, ..Queues::default() };
+        *self.queues.write() = Queues { log_min, log_end: log_min, ..Queues::default() };
         self.index.lock().clear();
         for topic in self.files.disk.directories(QUEUES_DIRECTORY)? {
             self.remove_topic(&topic)?;
@@ -75,7 +75,7 @@ impl Derived {
             return Ok(false);
         };
         let known: BTreeSet<_> = queues.topics.keys().map(|topic| directory_name(topic)).collect();
-        *self.queues_mut() = queues;
+        *self.queues.write() = queues;
         for topic in self.files.disk.directories(QUEUES_DIRECTORY)? {
             // The topic was deleted, or created after the checkpoint.
             if !known.contains(&topic) {
@@ -105,24 +105,16 @@ impl Derived {
         }
     }
 
-    pub(super) fn queues(&self) -> RwLockReadGuard<'_, Queues> {
-        self.queues.read()
-    }
-
-    pub(super) fn queues_mut(&self) -> RwLockWriteGuard<'_, Queues> {
-        self.queues.write()
-    }
-
     /// Writes the entries that are only in memory to files, to free the memory. It does not sync them.
     pub(super) fn write_out(&self) -> io::Result<()> {
-        let pass = Pass::of(&self.queues());
+        let pass = Pass::of(&self.queues.read());
         self.write_pass(&pass)
     }
 
     /// Writes the entries that are only in memory, syncs the files, and then writes the checkpoint. Returns the log offset
     /// that the checkpoint covers. It first syncs the `log`, which is `None` if that is synced already.
     pub(super) fn checkpoint(&self, log: Option<&SyncProgress>) -> io::Result<u64> {
-        let queues = self.queues();
+        let queues = self.queues.read();
         let (pass, table) =
             (Pass::of(&queues), checkpoint::encode_queues(&queues, self.options.log_id));
         let (log_end, deleted) = (queues.log_end, queues.deleted.clone());
@@ -135,7 +127,7 @@ impl Derived {
         self.files.disk.replace(CHECKPOINT_FILE, &checkpoint::with_checksum(table, header))?;
         for topic in &deleted {
             self.remove_topic(&directory_name(topic))?;
-            self.queues_mut().deleted.remove(topic);
+            self.queues.write().deleted.remove(topic);
         }
         Ok(log_end)
     }
@@ -144,7 +136,7 @@ impl Derived {
         let (keys, outcome) = self.index.lock().add(&self.files, &pass.keys);
         {
             // Keys that are in the index must not be added again if the rest fails.
-            let mut queues = self.queues_mut();
+            let mut queues = self.queues.write();
             queues.keys.drain(..keys);
             queues.unwritten -= keys;
         }
@@ -155,7 +147,7 @@ impl Derived {
             done += 1;
             Ok(())
         });
-        let mut queues = self.queues_mut();
+        let mut queues = self.queues.write();
         for (topic, queue_id, from, entries) in &pass.tails[..done] {
             let queue = queues.queue_mut(topic, *queue_id);
             // It may have been deleted since.
@@ -202,7 +194,7 @@ impl Derived {
         max: usize,
     ) -> io::Result<Vec<Entry>> {
         let written = {
-            let queues = self.queues();
+            let queues = self.queues.read();
             let Some(queue) = queues.queue(topic, queue_id) else { return Ok(Vec::new()) };
             if from < queue.min || from >= queue.next() {
                 return Ok(Vec::new());
@@ -240,7 +232,7 @@ impl Derived {
 
     /// The first queue whose files do not match the checkpoint.
     fn first_wrong_queue(&self) -> io::Result<Option<String>> {
-        let queues = self.queues();
+        let queues = self.queues.read();
         for (topic, queue_id, queue) in queues.all().filter(|(.., queue)| queue.min < queue.written)
         {
             let Queue { min, written, last_physical, .. } = *queue;

@@ -84,7 +84,7 @@ impl Reader {
         let derived = &self.0.derived;
         // In this order a key that moves from memory to the index meanwhile is found twice, but never missed.
         let mut all: Vec<u64> = {
-            let queues = derived.queues();
+            let queues = derived.queues.read();
             let keys = queues.keys.iter().filter(|key| key.hash == hash);
             keys.map(|key| key.physical_offset).collect()
         };

@@ -90,14 +90,14 @@ impl Store {
         }
         read_last_segment_anew(&*disk).context("sync the last segment")?;
         let rebuilt = load_or_clear(&derived)?;
-        let Range { start: log_min, end: from } = derived.queues().log();
+        let Range { start: log_min, end: from } = derived.queues.read().log();
         if rebuilt
             && segment::list(&*disk)?.last().is_some_and(|(start, bytes)| log_min < start + bytes)
         {
             tracing::info!("no checkpoint that fits: rebuilding queues and index from the log");
         }
         // A member must not claim messages that it lacks: it could be elected in place of one that has them.
-        let newest = derived.queues().all().map(|(.., queue)| queue.last_physical).max();
+        let newest = derived.queues.read().all().map(|(.., queue)| queue.last_physical).max();
         if let Some(newest) = newest.filter(|at| replica.is_some() && (log_min..from).contains(at))
         {
             require_message_at(&*disk, newest)?;
@@ -109,7 +109,7 @@ impl Store {
         };
         let replayed = replay(&*disk, options.log_id, log_min, from, &mut on_batch)?;
         let end = replayed.end;
-        derived.queues_mut().log_end = end;
+        derived.queues.write().log_end = end;
         let segment = match replayed.last {
             Some(segment) if end < segment.end() || segment.bytes == 0 => segment
                 .prepare(end, replayed.torn, options.segment_bytes)
@@ -124,7 +124,7 @@ impl Store {
         if let Some(left) = left.as_ref().filter(|_| left != replica) {
             left.write(&*disk)?;
         }
-        let messages = derived.queues().messages();
+        let messages = derived.queues.read().messages();
         let recovery = Recovery { messages, end_offset: end, replayed_from: from, rebuilt };
         let mut reached = from;
         if rebuilt && end > log_min {
@@ -208,7 +208,7 @@ pub(super) fn take_in(
     end: u64,
     is_replica: bool,
 ) -> Result<(), Refusal> {
-    let mut queues = derived.queues_mut();
+    let mut queues = derived.queues.write();
     for message in batch {
         if is_replica && queues.is_out_of_order(message) {
             queues.begin_anew(message);

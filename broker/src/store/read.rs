@@ -234,7 +234,7 @@ impl Reader {
             1.0
         });
         let synced = log.synced();
-        let queues = derived.queues();
+        let queues = derived.queues.read();
         StoreStats {
             log_start: queues.log_min,
             log_end: queues.log_end,
@@ -247,7 +247,7 @@ impl Reader {
     /// Everything that is built from the log, for comparing it with a rebuild.
     pub fn contents(&self) -> io::Result<Contents> {
         let derived = &self.0.derived;
-        let all = derived.queues().names_where(|_| true);
+        let all = derived.queues.read().names_where(|_| true);
         let mut contents = Contents::default();
         for (topic, queue_id) in all {
             let bounds = self.stored_bounds(&topic, queue_id);
@@ -262,7 +262,7 @@ impl Reader {
             }
             contents.queues.insert((topic, queue_id), (bounds, bytes));
         }
-        let (log_min, unwritten) = (self.log_start(), derived.queues().keys.clone());
+        let (log_min, unwritten) = (self.log_start(), derived.queues.read().keys.clone());
         contents.index = derived.index.lock().entries(&derived.files)?;
         contents.index.extend(unwritten.iter().map(|key| (key.hash, key.physical_offset)));
         contents.index.retain(|(_, physical_offset)| *physical_offset >= log_min);

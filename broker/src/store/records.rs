@@ -142,7 +142,7 @@ impl Records {
 
     /// The segment that an offset lies in.
     fn segment(&self, offset: u64) -> io::Result<Option<Segment>> {
-        let log = self.derived.queues().log();
+        let log = self.derived.queues.read().log();
         if log.contains(&offset) { self.holding(offset) } else { Ok(None) }
     }
 

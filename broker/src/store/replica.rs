@@ -63,7 +63,7 @@ impl Store {
         let segment_start = self.in_writer(move |writer| writer.begin_epoch(number)).await?;
         // A member that now cuts off a deletion rebuilds its queues, and may have removed all earlier segments. It
         // copies these records before it joins the in-sync set.
-        let ends = self.reader.0.derived.queues().ends_before(segment_start);
+        let ends = self.reader.0.derived.queues.read().ends_before(segment_start);
         for record in own::ends(&ends) {
             match self.append_own(record)?.await {
                 Ok(_) | Err(StoreError::Full(_)) => {}
@@ -94,7 +94,7 @@ impl Store {
 
 impl Writer {
     pub(super) fn log_state(&self) -> LogState {
-        let queues = self.derived.queues();
+        let queues = self.derived.queues.read();
         LogState {
             epochs: self.replica.as_ref().map(|file| file.epochs.clone()).unwrap_or_default(),
             start: queues.log_min,
@@ -218,14 +218,14 @@ impl Writer {
     }
 
     fn take_in(&mut self, piece: &Piece) -> Result<(), StoreError> {
-        let mut queues = self.derived.queues_mut();
+        let mut queues = self.derived.queues.write();
         for message in &piece.messages {
             if queues.is_out_of_order(message) {
                 // The checkpointer must not be writing the queue's old entries when it begins anew.
                 queues.log_end = message.physical_offset.cast_unsigned();
                 drop(queues);
                 checkpointer::ask(&self.checkpointer, Task::WriteOut)?;
-                queues = self.derived.queues_mut();
+                queues = self.derived.queues.write();
                 queues.begin_anew(message);
             }
             let added = queues.add(message).map_err(std::io::Error::other);

@@ -173,7 +173,7 @@ impl Store {
 
     /// Appends the next offsets of queues whose messages all lie before a log offset. Returns false if the disk is full.
     fn append_ends(&self, log_offset: u64) -> Result<bool, StoreError> {
-        let ends = self.reader.0.derived.queues().ends_before(log_offset);
+        let ends = self.reader.0.derived.queues.read().ends_before(log_offset);
         for record in own::ends(&ends) {
             match self.append_own(record)?.0.blocking_recv()? {
                 // A slave gets these records from its master.
@@ -209,10 +209,10 @@ impl Derived {
 
     /// Returns the directory of each queue that has changed, and the first offset whose file must stay.
     fn move_minima(&self, log_offset: u64) -> io::Result<Vec<(String, i64)>> {
-        let all = self.queues().names_where(|_| true);
+        let all = self.queues.read().names_where(|_| true);
         let mut moved = Vec::new();
         for (topic, queue_id) in all {
-            let bounds = self.queues().bounds(&topic, queue_id);
+            let bounds = self.queues.read().bounds(&topic, queue_id);
             let (mut low, mut high) = (bounds.min_offset, bounds.max_offset);
             while low < high {
                 // The first entry is checked first, because usually it is new enough.
@@ -230,7 +230,7 @@ impl Derived {
             if low == bounds.min_offset {
                 continue;
             }
-            let mut queues = self.queues_mut();
+            let mut queues = self.queues.write();
             let queue = queues.queue_mut(&topic, queue_id);
             // A new topic of the same name must not be changed.
             if let Some(queue) = queue.filter(|queue| queue.next() >= bounds.max_offset) {
@@ -239,7 +239,7 @@ impl Derived {
                 moved.push((queue_directory(&topic, queue_id), low.min(queue.next() - 1).max(0)));
             }
         }
-        let mut queues = self.queues_mut();
+        let mut queues = self.queues.write();
         queues.log_min = queues.log_min.max(log_offset);
         Ok(moved)
     }

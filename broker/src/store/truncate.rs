@@ -36,7 +36,7 @@ impl Store {
 
 impl Writer {
     fn truncate(&mut self, end: u64) -> Result<(), StoreError> {
-        let log_min = self.derived.queues().log_min;
+        let log_min = self.derived.queues.read().log_min;
         if self.role != WriterRole::Slave || !(log_min..=self.end).contains(&end) {
             return Err(StoreError::Diverged(format!("it cannot be cut at {end}")));
         }
@@ -122,36 +122,40 @@ impl Writer {
 
 impl Derived {
     fn rebuild_up_to(&self, end: u64) -> Result<(), StoreError> {
-        let log_min = self.queues().log_min;
+        let log_min = self.queues.read().log_min;
         // A slave cannot write into the log where the queues end whose messages it has removed. The cut may leave any
         // queue without messages, so each one keeps its first offset.
-        let firsts: Vec<_> =
-            self.queues().all().map(|(topic, id, queue)| (topic.clone(), id, queue.min)).collect();
+        let firsts: Vec<_> = self
+            .queues
+            .read()
+            .all()
+            .map(|(topic, id, queue)| (topic.clone(), id, queue.min))
+            .collect();
         self.clear(log_min).context("remove queues and index")?;
         for (topic, queue_id, first) in firsts.into_iter().filter(|(.., first)| *first > 0) {
-            self.queues_mut().ensure(&topic, queue_id).begin_at(first);
+            self.queues.write().ensure(&topic, queue_id).begin_at(first);
         }
         let mut on_batch = |batch: &[StoredMessage], batch_end: u64| match batch_end <= end {
             true => take_in(self, batch, batch_end, true),
             false => Ok(()),
         };
         replay(&*self.files.disk, self.options.log_id, log_min, log_min, &mut on_batch)?;
-        self.queues_mut().log_end = end;
+        self.queues.write().log_end = end;
         Ok(())
     }
 
     /// Forgets the entries and keys from this log offset on. All of them must be in files.
     fn truncate(&self, end: u64) -> io::Result<()> {
-        let reaching = self.queues().names_where(|queue| queue.last_physical >= end);
+        let reaching = self.queues.read().names_where(|queue| queue.last_physical >= end);
         for (topic, queue_id) in reaching {
-            let bounds = self.queues().bounds(&topic, queue_id);
+            let bounds = self.queues.read().bounds(&topic, queue_id);
             let next = self.first_beyond(&topic, queue_id, bounds, end)?;
             let last = self.entry(&topic, queue_id, next - 1)?;
             let last_physical = last.map_or(0, |entry| entry.physical_offset);
-            self.queues_mut().end_at(&topic, queue_id, next, last_physical);
+            self.queues.write().end_at(&topic, queue_id, next, last_physical);
         }
         self.index.lock().truncate(&self.files, end)?;
-        self.queues_mut().log_end = end;
+        self.queues.write().log_end = end;
         Ok(())
     }
 }

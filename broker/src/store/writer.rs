@@ -145,7 +145,7 @@ impl Writer {
             message.physical_offset = (self.end + self.batch.buffer.len() as u64).cast_signed();
             message.store_timestamp_ms = self.batch.store_time_ms;
             let (topic, queue_id) = (&*message.topic, message.queue_id);
-            let known = || self.derived.queues().bounds(topic, queue_id);
+            let known = || self.derived.queues.read().bounds(topic, queue_id);
             message.queue_offset = self.batch.next_offsets.take(topic, queue_id, known);
             ends_batch |= own::kind(message) != Kind::Message;
             if let Err(error) = message.encode_into(&mut self.batch.buffer) {
@@ -189,7 +189,7 @@ impl Writer {
 
     /// Returns whether these messages are too many, and whether files of a deleted topic still exist.
     fn look_for_room(&mut self, messages: usize) -> (bool, bool) {
-        let queues = self.derived.queues();
+        let queues = self.derived.queues.read();
         let (unwritten, has_deleted) = (queues.unwritten, !queues.deleted.is_empty());
         // Only the writer increases `unwritten` or adds deleted topics, so the computed room cannot shrink unnoticed.
         let room = self.options.unwritten_max.saturating_sub(unwritten);
@@ -265,7 +265,7 @@ impl Writer {
         let bytes = self.batch.buffer.split().len();
         written?;
         self.end += bytes as u64;
-        self.derived.queues_mut().log_end = self.end;
+        self.derived.queues.write().log_end = self.end;
         Ok(())
     }
 
@@ -304,7 +304,7 @@ impl Writer {
     /// Makes the messages of a batch readable, calls the `OnMessage` callback, and answers the senders.
     fn acknowledge(&mut self, appends: Vec<AppendRequest>) {
         let messages = || appends.iter().flat_map(|append| &append.pending.messages);
-        let mut queues = self.derived.queues_mut();
+        let mut queues = self.derived.queues.write();
         for message in messages() {
             if let Err(reason) = queues.add(message) {
                 self.failure.set("add a message to its queue", &reason);

@@ -20,7 +20,7 @@ use crate::support::{Names, Peer, SOON, Stage, config, know, start};
 async fn it_registers_once_renews_patches_and_unregisters() {
     let stage = Stage::start(&[]).await;
     stage.names.until("three heartbeats", |asked| asked.heartbeats >= 3).await;
-    let asked = stage.names.asked().clone();
+    let asked = stage.names.asked.lock().clone();
     let [registration] = &asked.registrations[..] else { panic!("registered more than once") };
     assert_eq!(registration.address, stage.broker.addr().to_string());
     let topics: Vec<_> = registration.topics.keys().map(String::as_str).collect();
@@ -29,15 +29,15 @@ async fn it_registers_once_renews_patches_and_unregisters() {
     assert_eq!(registration.data_version.unwrap().counter, 1);
     stage.producer().store("Fresh", 1, &["x"]).await;
     stage.names.until("a patch", |asked| !asked.patches.is_empty()).await;
-    let asked = stage.names.asked().clone();
+    let asked = stage.names.asked.lock().clone();
     let expected =
         TopicConfig { read_queue_nums: 4, write_queue_nums: 4, ..TopicConfig::default() };
     assert_eq!(asked.patches[0].topics["Fresh"], Some(expected));
     assert_eq!(asked.patches[0].data_version.unwrap().counter, 2);
     let Stage { names, broker, directory, .. } = stage;
-    let incarnation = names.asked().registrations[0].incarnation.expect("it has one");
+    let incarnation = names.asked.lock().registrations[0].incarnation.expect("it has one");
     assert_eq!(broker.shutdown().await, Exit::Stopped { unregistered: true });
-    let asked = names.asked().clone();
+    let asked = names.asked.lock().clone();
     let [gone] = &asked.unregisters[..] else { panic!("{:?}", asked.unregisters) };
     assert!(gone.starts_with("/v1/brokers/DefaultCluster/broker-a/0?"), "{gone}");
     assert!(gone.contains(&format!("incarnation={incarnation}")) && gone.contains("epoch=7"));
@@ -46,7 +46,7 @@ async fn it_registers_once_renews_patches_and_unregisters() {
     // The next process is above it, and knows the topic.
     let stage = Stage::start_on(names, directory, &[]).await;
     stage.names.until_registered(2).await;
-    let next = stage.names.asked().registrations[1].clone();
+    let next = stage.names.asked.lock().registrations[1].clone();
     assert!(next.incarnation > Some(incarnation) && next.topics.contains_key("Fresh"));
 }
 
@@ -54,12 +54,12 @@ async fn it_registers_once_renews_patches_and_unregisters() {
 async fn when_superseded_it_stops_serving_and_says_why() {
     let Stage { names, mut broker, directory: _directory, .. } = Stage::start(&[]).await;
     names.until_registered(1).await;
-    names.asked().is_superseded = true;
+    names.asked.lock().is_superseded = true;
     let exit = timeout(SOON, broker.ended()).await.unwrap();
     assert_eq!(exit, Exit::Superseded);
     assert!(exit.to_string().contains("higher incarnation"), "{exit}");
     assert!(TcpStream::connect(broker.addr()).await.is_err(), "still listening");
-    assert!(names.asked().unregisters.is_empty(), "it is not ours to take out");
+    assert!(names.asked.lock().unregisters.is_empty(), "it is not ours to take out");
 }
 
 /// The name was last held by a broker on another disk, whose clock was far ahead.
@@ -67,12 +67,12 @@ async fn when_superseded_it_stops_serving_and_says_why() {
 async fn a_new_disk_registers_above_the_highest_incarnation_and_keeps_it() {
     let (names, directory) = (Names::start().await, tempfile::tempdir().unwrap());
     let highest = 1 << 50;
-    names.asked().highest_incarnation = highest;
+    names.asked.lock().highest_incarnation = highest;
     let config = config(&names.url, directory.path(), &[]);
     for turn in 1..3 {
         let broker = start(&config).await;
         names.until_registered(turn).await;
-        let registered = names.asked().registrations[turn - 1].incarnation;
+        let registered = names.asked.lock().registrations[turn - 1].incarnation;
         assert_eq!(registered, Some(highest + turn as u64));
         assert!(broker.shutdown().await.is_clean());
     }

@@ -37,11 +37,11 @@ async fn a_deleted_topic_stays_deleted_and_one_made_anew_begins_empty() {
     }
     let stage = stage.restart(&[]).await;
     stage.names.until_registered(2).await;
-    assert!(!stage.names.asked().registrations[1].topics.contains_key("T"));
+    assert!(!stage.names.asked.lock().registrations[1].topics.contains_key("T"));
 
     // A message makes it anew: the name cluster has it before the sender is answered.
     stage.producer().store("T", 0, &["new"]).await;
-    assert!(stage.names.asked().registered.contains_key("T"));
+    assert!(stage.names.asked.lock().registered.contains_key("T"));
     assert_eq!(stage.consumer(&["T"]).await.pull("T", 0, 0).await.bodies(), ["new"]);
 }
 
@@ -85,7 +85,7 @@ async fn a_change_that_arrives_late_changes_nothing() {
 async fn without_automatic_creation_only_operators_create_topics() {
     let stage = Stage::start(&["--auto-create-topics=false"]).await;
     stage.names.until("registered", |asked| !asked.registrations.is_empty()).await;
-    let registered = stage.names.asked().registrations[0].topics.clone();
+    let registered = stage.names.asked.lock().registrations[0].topics.clone();
     assert!(!registered.contains_key("TBW102"), "nobody is routed here for new topics");
     let producer = stage.producer();
     for default in ["TBW102", "DefaultCluster", "broker-a", ""] {
@@ -147,15 +147,15 @@ async fn a_send_to_a_former_queue_does_not_undo_an_operator_s_change() {
     stage.names.set_route("T", &route(12));
     stage.producer().store("T", 11, &["x"]).await;
     stage.names.until("twelve queues are registered", has_queues(12)).await;
-    stage.names.asked().routes.clear();
-    stage.names.asked().is_read_only = true;
+    stage.names.asked.lock().routes.clear();
+    stage.names.asked.lock().is_read_only = true;
     assert_eq!(operator.call(17, &topic_fields("T", "4", "6")).await.code, 0);
     assert_eq!(stage.producer().send("T", 7, "x").await.code, response::SYSTEM_ERROR);
     // The next process has not registered yet.
     let stage = stage.crash().await;
     assert_eq!(stage.producer().send("T", 7, "x").await.code, response::SYSTEM_ERROR);
     stage.producer().store("T", 3, &["x"]).await;
-    stage.names.asked().is_read_only = false;
+    stage.names.asked.lock().is_read_only = false;
     stage.names.until("four queues are registered", has_queues(4)).await;
     assert_eq!(stage.producer().send("T", 7, "x").await.code, response::SYSTEM_ERROR);
 }
@@ -167,7 +167,7 @@ async fn a_send_does_not_bring_back_a_topic_that_an_operator_has_deleted() {
     let operator = stage.client("c");
     assert_eq!(operator.call(17, &topic_fields("T", "2", "6")).await.code, 0);
     stage.producer().store("T", 1, &["x"]).await;
-    stage.names.asked().is_read_only = true;
+    stage.names.asked.lock().is_read_only = true;
     assert_eq!(operator.call(215, &[("topic", "T")]).await.code, 0);
     assert_eq!(stage.producer().send("T", 1, "x").await.code, response::TOPIC_NOT_EXIST);
 }
@@ -183,7 +183,7 @@ async fn a_message_for_a_new_topic_waits_until_the_name_cluster_has_it() {
     assert_eq!(refused.code, response::SERVICE_NOT_AVAILABLE, "{refused:?}");
     let remark = refused.remark.unwrap_or_default();
     assert!(remark.contains("nobody would find the message"), "{remark}");
-    stage.names.asked().routes.clear();
+    stage.names.asked.lock().routes.clear();
     producer.store("T", 0, &["x"]).await;
 }
 
@@ -192,7 +192,7 @@ async fn a_message_for_a_new_topic_waits_until_the_name_cluster_has_it() {
 async fn a_new_topic_that_the_name_cluster_has_missed_is_reported_again() {
     let stage = Stage::start(&[]).await;
     stage.names.until_registered(1).await;
-    stage.names.asked().ignored_patches = 1;
+    stage.names.asked.lock().ignored_patches = 1;
     let operator = stage.client("c");
     assert_eq!(operator.call(17, &topic_fields("T", "4", "6")).await.code, 0);
     stage.names.until("it has the topic", |asked| asked.registered.contains_key("T")).await;
@@ -216,14 +216,14 @@ async fn a_topic_that_was_deleted_while_the_broker_was_away_takes_no_message() {
 async fn a_registered_broker_takes_no_message_before_it_knows_which_topics_were_deleted() {
     let names = Names::start().await;
     names.set_route("SIGNPOST_PENDING_TOPICS", DELETE_T);
-    names.asked().fails_key_reads = true;
-    names.asked().lease_ttl_ms = Some(60_000);
+    names.asked.lock().fails_key_reads = true;
+    names.asked.lock().lease_ttl_ms = Some(60_000);
     let stage = Stage::start_knowing(names, &["T", "U"], &["--auto-create-topics=false"]).await;
     stage.names.until("it has asked for changes", |asked| asked.failed_key_reads > 0).await;
     let producer = stage.producer();
     let refused = producer.send("T", 0, "would be deleted").await;
     assert_eq!(refused.code, response::SERVICE_NOT_AVAILABLE, "{refused:?}");
-    stage.names.asked().fails_key_reads = false;
+    stage.names.asked.lock().fails_key_reads = false;
     assert_eq!(producer.send("T", 0, "is deleted").await.code, response::TOPIC_NOT_EXIST);
     producer.store("U", 0, &["stays"]).await;
 }
@@ -285,7 +285,7 @@ async fn a_topic_that_could_not_be_created_is_never_reported() {
     }
     assert_ne!(operator.call(17, &topic_fields("Refused", "1", "6")).await.code, 0);
     until_polled_twice(&stage).await;
-    let asked = stage.names.asked();
+    let asked = stage.names.asked.lock();
     assert!(asked.patches.iter().all(|patch| !patch.topics.contains_key("Refused")));
 }
 
@@ -305,14 +305,14 @@ async fn requests_and_pending_changes_have_the_limits_of_the_name_cluster() {
 
 /// Waits until one whole round of asking for pending changes has passed.
 async fn until_polled_twice(stage: &Stage) {
-    let before = stage.names.asked().key_reads;
+    let before = stage.names.asked.lock().key_reads;
     stage.names.until("it has asked twice more", |asked| asked.key_reads >= before + 2).await;
 }
 
 #[tokio::test]
 async fn a_failed_deletion_that_is_no_longer_pending_does_not_block_the_topic() {
     let (stage, _obstacle) = failing_to_delete().await;
-    stage.names.asked().routes.clear();
+    stage.names.asked.lock().routes.clear();
     until_created_anew(&stage).await;
 }
 

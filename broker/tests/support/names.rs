@@ -7,7 +7,7 @@ use axum::body::Bytes;
 use axum::extract::State;
 use axum::http::{Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use signpost_client::types::headers::encode_name;
 use signpost_client::types::{Patch, Registration, TopicConfig};
 use signpost_testkit::wait::until_true;
@@ -60,7 +60,7 @@ impl Asked {
 
 pub struct Names {
     pub url: String,
-    asked: Arc<Mutex<Asked>>,
+    pub asked: Arc<Mutex<Asked>>,
     _task: AbortOnDropHandle<()>,
 }
 
@@ -78,13 +78,9 @@ impl Names {
         Self { url, asked, _task: AbortOnDropHandle::new(task) }
     }
 
-    pub fn asked(&self) -> MutexGuard<'_, Asked> {
-        self.asked.lock()
-    }
-
     /// Answers with this route when it is asked for the topic.
     pub fn set_route(&self, topic: &str, route: &str) {
-        self.asked().routes.insert(topic.to_owned(), route.to_owned());
+        self.asked.lock().routes.insert(topic.to_owned(), route.to_owned());
     }
 
     /// Waits until there were exactly so many registrations.
@@ -94,7 +90,7 @@ impl Names {
 
     /// Waits until what was asked is as wanted.
     pub async fn until(&self, what: &str, wanted: impl Fn(&Asked) -> bool) {
-        until_true(what, || wanted(&self.asked())).await;
+        until_true(what, || wanted(&self.asked.lock())).await;
     }
 }
 

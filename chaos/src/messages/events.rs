@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use derive_more::Display;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use signpost_mq::MessageQueue;
 use tokio::time::Instant;
@@ -78,7 +78,7 @@ pub(crate) type Logs = BTreeMap<String, BTreeMap<String, Vec<Record>>>;
 #[derive(Debug)]
 pub(super) struct History {
     begun: Instant,
-    entries: Mutex<Vec<Entry>>,
+    pub(super) entries: Mutex<Vec<Entry>>,
 }
 
 impl History {
@@ -93,9 +93,5 @@ impl History {
     pub(super) fn add(&self, event: Event) {
         let at_ms = u64::try_from(self.now().as_millis()).unwrap_or(u64::MAX);
         self.entries.lock().push(Entry { at_ms, event });
-    }
-
-    pub(super) fn entries(&self) -> MutexGuard<'_, Vec<Entry>> {
-        self.entries.lock()
     }
 }

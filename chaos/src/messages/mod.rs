@@ -141,9 +141,9 @@ async fn play(
     let faults_and_recovery = async {
         let _ends_senders = sends_end.clone().drop_guard();
         inject(&injector, &scenario, seed, stop).await?;
-        let healed = history.entries().len();
+        let healed = history.entries.lock().len();
         let recovered = until(|| async {
-            all_acknowledge(processes, &history.entries()[healed..])?;
+            all_acknowledge(processes, &history.entries.lock()[healed..])?;
             in_sync(processes, &names, |_, _| true).await
         });
         recovered.await.map_err(not_recovered).ok();
@@ -153,7 +153,7 @@ async fn play(
         let _ends_readers = reads_end.clone().drop_guard();
         tokio::join!(faults_and_recovery, senders).0?;
         let caught_up = until(|| async {
-            let missing = handled(&history.entries(), GROUP).violations.len();
+            let missing = handled(&history.entries.lock(), GROUP).violations.len();
             if missing == 0 { Ok(()) } else { Err(missing) }
         });
         // The checker names what is missing.
@@ -184,7 +184,7 @@ async fn play(
         network += "; no broker was cut off, because that needs namespaces";
     }
     let (faults, violations) = (injector.struck.lock().clone(), violations.lock().clone());
-    let history = std::mem::take(&mut *history.entries());
+    let history = std::mem::take(&mut *history.entries.lock());
     Ok(MessageRun { kind, scenario, seed, network, history, faults, logs, elections, violations })
 }
 
@@ -225,7 +225,7 @@ async fn inject(
         let history = injector.history;
         while !end.is_cancelled()
             && history.now() < scenario.duration()
-            && history.entries().len() < scenario.operations_max
+            && history.entries.lock().len() < scenario.operations_max
         {
             sleep(LOOK_INTERVAL).await;
         }

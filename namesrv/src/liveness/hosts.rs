@@ -60,12 +60,13 @@ impl NameService {
     /// called after each renewal on the connection.
     pub(crate) fn probe_source_host(self: &Arc<Self>, id: ConnectionId, key: &BrokerKey) {
         let Ok(permit) = Arc::clone(&self.liveness.host_probes).try_acquire_owned() else { return };
-        let socket = self.liveness.connections().source_socket_to_probe(id, key, Instant::now());
+        let socket =
+            self.liveness.connections.lock().source_socket_to_probe(id, key, Instant::now());
         let Some(socket) = socket.filter(|at| self.is_one_host(at.ip())) else { return };
         let (this, key) = (Arc::clone(self), key.clone());
         self.spawn(async move {
             if this.liveness.dial(socket).await == Dialled::Accepted {
-                this.liveness.connections().set_listen_host(id, &key);
+                this.liveness.connections.lock().set_listen_host(id, &key);
             }
             drop(permit);
         });

@@ -44,7 +44,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use signpost_raft::machine::Index;
 use signpost_raft::network::{Network, Tcp};
 use signpost_remoting::Network as Subnet;
@@ -68,8 +68,9 @@ const HOST_PROBES_MAX: usize = 256;
 
 /// What one replica knows about the processes of brokers.
 pub(crate) struct Liveness {
-    connections: Mutex<ConnectionTable>,
-    others: Mutex<OtherReplicas>,
+    pub(crate) connections: Mutex<ConnectionTable>,
+    /// If both are locked, the connections are locked first.
+    pub(crate) others: Mutex<OtherReplicas>,
     /// Used by the leader.
     disconnected: Mutex<Disconnected>,
     /// Wakes the task that tells the leader of ended connections.
@@ -103,27 +104,18 @@ impl Liveness {
         }
     }
 
-    pub(crate) fn connections(&self) -> MutexGuard<'_, ConnectionTable> {
-        self.connections.lock()
-    }
-
-    /// If both are locked, the connections are locked first.
-    pub(crate) fn others(&self) -> MutexGuard<'_, OtherReplicas> {
-        self.others.lock()
-    }
-
     /// Whether this replica may dial this broker at this host: see `address`.
     pub(crate) fn may_dial(&self, key: &BrokerKey, host: IpAddr) -> bool {
-        self.connections().is_listen_host(key, host)
-            || self.others().is_listen_host(key, host)
+        self.connections.lock().is_listen_host(key, host)
+            || self.others.lock().is_listen_host(key, host)
             || self.hosts.lock().get(key) == Some(&host)
             || address::is_within(&self.probe_networks, host)
     }
 
     /// The host where the process of this epoch listens, if a connection to any replica has shown it.
     fn listen_host(&self, key: &BrokerKey, epoch: Index) -> Option<IpAddr> {
-        let listen_host = self.connections().listen_host(key, epoch);
-        listen_host.or_else(|| self.others().listen_host(key, epoch))
+        let listen_host = self.connections.lock().listen_host(key, epoch);
+        listen_host.or_else(|| self.others.lock().listen_host(key, epoch))
     }
 
     /// Wakes the task that reports disconnected brokers to the leader.

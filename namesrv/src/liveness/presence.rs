@@ -41,10 +41,10 @@ impl NameService {
     ) -> Result<bool, ServiceError> {
         let address = self.address_of(key, epoch).await?;
         let Some(host) = host else { return Ok(false) };
-        let id = self.liveness.connections().next_presence();
-        self.liveness.connections().arrived(id, host, key, &address, Instant::now());
+        let id = self.liveness.connections.lock().next_presence();
+        self.liveness.connections.lock().arrived(id, host, key, &address, Instant::now());
         let request = scopeguard::guard(Arc::clone(self), move |service| {
-            if service.liveness.connections().ended(id, false, None) {
+            if service.liveness.connections.lock().ended(id, false, None) {
                 service.liveness.tell_leader();
             }
         });
@@ -88,7 +88,7 @@ impl NameService {
         if dialled != Dialled::Accepted {
             return false;
         }
-        let mut connections = self.liveness.connections();
+        let mut connections = self.liveness.connections.lock();
         connections.renewed(id, key, epoch, Instant::now());
         if registered.is_none() {
             connections.set_listen_host(id, key);

@@ -63,7 +63,7 @@ impl NameService {
     /// Which connections of these brokers this replica has.
     pub(crate) fn connection_states(&self, keys: &[BrokerKey]) -> Vec<ConnectionState> {
         let view = self.published.load();
-        let connections = self.liveness.connections();
+        let connections = self.liveness.connections.lock();
         let state = |key: &BrokerKey| match *key == marker_key() {
             true => ConnectionState::Open,
             false => connections.state_of(key, LiveBroker::of(&view.tables, key)),
@@ -78,7 +78,7 @@ impl NameService {
             let (view, now) = (self.published.load(), Instant::now());
             let find = |Probe { key, epoch, allowed_host }: &Probe| {
                 let live = LiveBroker::of(&view.tables, key);
-                let ages = self.liveness.connections().ages(key, live, now);
+                let ages = self.liveness.connections.lock().ages(key, live, now);
                 let address = live.filter(|of| of.epoch == *epoch).map(|of| of.address);
                 let may_dial = |ip| *allowed_host == Some(ip) || self.liveness.may_dial(key, ip);
                 let registered = address.and_then(socket_of).filter(|at| may_dial(at.ip()));
@@ -89,7 +89,7 @@ impl NameService {
                 let socket =
                     registered.or_else(at_listen_host).filter(|at| self.is_one_host(at.ip()));
                 let is_closed_alone =
-                    socket.is_none() && self.liveness.connections().is_closed_alone(key, now);
+                    socket.is_none() && self.liveness.connections.lock().is_closed_alone(key, now);
                 (Probed { is_closed_alone, ..ages }, socket)
             };
             probes.iter().map(find).collect()
@@ -108,7 +108,7 @@ impl NameService {
             let deadline = Instant::now() + ANSWER_TIMEOUT;
             let asked = self.other_members().into_iter().map(|id| self.ask_connected(id, deadline));
             let answers = join_all(asked).await.into_iter().flatten().collect();
-            let mut known = self.liveness.others();
+            let mut known = self.liveness.others.lock();
             known.record_answers(answers);
             if known.has_unreported() {
                 self.liveness.tell_leader();
@@ -118,7 +118,7 @@ impl NameService {
 
     async fn ask_connected(&self, id: NodeId, deadline: Instant) -> Option<(NodeId, Connected)> {
         let (cursor, answers) = {
-            let others = self.liveness.others();
+            let others = self.liveness.others.lock();
             (others.cursor(id), others.answers(id))
         };
         // A replica of the first release cannot read the question.
@@ -130,6 +130,6 @@ impl NameService {
 
     /// The brokers that have connected to this replica after this cursor.
     pub(crate) fn connected(&self, after: ChangeCursor) -> Connected {
-        self.liveness.connections().connected(after, BROKERS_MAX)
+        self.liveness.connections.lock().connected(after, BROKERS_MAX)
     }
 }

@@ -30,7 +30,7 @@ impl NameService {
         // Every epoch that was renewed here before now began at or below the index of this round.
         loop {
             match self.rounds.confirm_without_limit(Instant::now() + LEADER_TIMEOUT).await {
-                Ok(round) => break self.liveness.connections().set_since(round.index),
+                Ok(round) => break self.liveness.connections.lock().set_since(round.index),
                 Err(_) => sleep(PAUSE).await,
             }
         }
@@ -42,8 +42,8 @@ impl NameService {
                 (status.term, status.leader)
             };
             if told.replace(leadership) != Some(leadership) {
-                self.liveness.connections().report_all();
-                self.liveness.others().report_all();
+                self.liveness.connections.lock().report_all();
+                self.liveness.others.lock().report_all();
             }
             let (own, of_others) = self.take_unreported();
             if own.is_empty() && of_others.is_empty() {
@@ -62,8 +62,8 @@ impl NameService {
                 self.call::<()>(None, Request::Left(report), Instant::now() + LEADER_TIMEOUT);
             if let Err(error) = reported.await {
                 tracing::debug!(%error, "the leader could not be told of disconnected brokers");
-                self.liveness.others().return_unreported(&of_others);
-                self.liveness.connections().return_unreported(own);
+                self.liveness.others.lock().return_unreported(&of_others);
+                self.liveness.connections.lock().return_unreported(own);
                 sleep(PAUSE).await;
             }
         }
@@ -73,13 +73,13 @@ impl NameService {
     /// to a replica that has ended or does not answer.
     fn take_unreported(&self) -> (RenewedEpochs, RenewedEpochs) {
         let view = self.published.load();
-        let mut connections = self.liveness.connections();
+        let mut connections = self.liveness.connections.lock();
         let own = connections.take_unreported(REPORT_MAX, |key| LiveBroker::of(&view.tables, key));
         let is_connected_here = |key: &BrokerKey| {
             connections.state_of(key, LiveBroker::of(&view.tables, key)) == ConnectionState::Open
         };
         let left = REPORT_MAX - own.len();
-        let of_others = self.liveness.others().take_unreported(left, is_connected_here);
+        let of_others = self.liveness.others.lock().take_unreported(left, is_connected_here);
         (own, of_others)
     }
 

@@ -46,7 +46,7 @@ async fn what_is_in_memory_only_is_bounded() {
     let batch: Vec<_> = (0..5).map(message).collect();
     for _ in 0..40 {
         store.append(batch.clone()).unwrap().await.unwrap();
-        let unwritten = store.reader.0.derived.queues().unwritten;
+        let unwritten = store.reader.0.derived.queues.read().unwritten;
         assert!(unwritten <= SMALL.unwritten_max, "{unwritten}");
     }
     // Those that are written together, too; each counts twice once its key does.
@@ -54,7 +54,7 @@ async fn what_is_in_memory_only_is_bounded() {
         (0..400).map(|number| store.append(vec![message(number)]).unwrap()).collect();
     for one in together {
         one.await.unwrap();
-        let unwritten = store.reader.0.derived.queues().unwritten;
+        let unwritten = store.reader.0.derived.queues.read().unwritten;
         assert!(unwritten <= 2 * SMALL.unwritten_max, "{unwritten}");
     }
     assert!(disk.files("consumequeue").len() > 6, "several files a queue");
@@ -177,7 +177,7 @@ async fn a_disk_without_room_for_queues_refuses_and_goes_on_when_there_is_some()
         }
     }
     assert!(refused > 20, "{refused}");
-    assert!(store.reader.0.derived.queues().unwritten <= SMALL.unwritten_max);
+    assert!(store.reader.0.derived.queues.read().unwritten <= SMALL.unwritten_max);
     disk.state().full_for = None;
     send(&store, 60..80).await;
     let found = store.reader().contents().unwrap();

@@ -4,7 +4,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use parking_lot::MutexGuard;
 use signpost_raft::machine::Index;
 use signpost_remoting::Connection;
 use signpost_remoting::connection::{CloseReason, Ended};
@@ -159,10 +158,6 @@ impl BrokerRequests {
 
 /// These methods record each request in [`ConnectionRequests`] and in [`crate::liveness`].
 impl Registrations {
-    pub(super) fn requests(&self) -> MutexGuard<'_, ConnectionRequests<Connection>> {
-        self.requests.lock()
-    }
-
     /// Records a request of this broker, and returns its place in the queue.
     ///
     /// # Errors
@@ -175,10 +170,10 @@ impl Registrations {
     ) -> Result<QueueTicket, ServiceError> {
         let (id, host) = (connection.id(), host_of(connection));
         let arrived = || {
-            let mut connections = self.service.liveness.connections();
+            let mut connections = self.service.liveness.connections.lock();
             connections.arrived(id, host, key, address, Instant::now())
         };
-        self.requests().arrive(id, connection, key, arrived)
+        self.requests.lock().arrive(id, connection, key, arrived)
     }
 
     /// Follows up a successful renewal. `has_ended` says whether its connection has ended meanwhile.
@@ -197,10 +192,10 @@ impl Registrations {
             unanswered = ended.unanswered, last_answer = ended.last_answer_code, "connection ended"
         );
         let id = connection.id();
-        self.requests().end(id);
+        self.requests.lock().end(id);
         let by_broker = ended.is_clean_close_by_peer();
         let fin = (ended.reason == CloseReason::ByPeer).then(Instant::now);
-        if self.service.liveness.connections().ended(id, by_broker, fin) {
+        if self.service.liveness.connections.lock().ended(id, by_broker, fin) {
             self.service.liveness.tell_leader();
         }
     }

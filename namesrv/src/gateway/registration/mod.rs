@@ -94,7 +94,8 @@ pub(super) fn unregister(
     let header = BrokerIdentityHeader::from_ext(&request.ext)?;
     let key = key_of(&header.cluster_name, &header.broker_name, header.broker_id)?;
     let (registrations, id) = (Arc::clone(&shared.registrations), connection.id());
-    let mut ticket = registrations.requests().broker(id, &key).map(BrokerRequests::next_ticket);
+    let mut ticket =
+        registrations.requests.lock().broker(id, &key).map(BrokerRequests::next_ticket);
     // This runs on a task of its own, because the broker may close the connection at once.
     let task = tokio::spawn(async move {
         if let Some(ticket) = &mut ticket {
@@ -146,7 +147,7 @@ impl Registrations {
         let deadline = self.deadline();
         let PendingRegistration { connection, caller, key, hash, .. } = &pending;
         // The same bytes as before on this connection are not parsed.
-        let repeat = self.requests().broker(*connection, key).and_then(|of| of.repeat(*hash));
+        let repeat = self.requests.lock().broker(*connection, key).and_then(|of| of.repeat(*hash));
         if let Some((epoch, digest)) = repeat {
             let renewal = StockRenewal { key: key.clone(), epoch, content_digest: Some(digest) };
             match self.renew(*connection, caller, renewal, deadline).await {
@@ -187,7 +188,7 @@ impl Registrations {
             let read = timeout_at(deadline, self.read(&pending, &permit)).await;
             let register =
                 read.unwrap_or_else(|_| Err(ServiceError::overloaded("registrations").into()))?;
-            let former = self.requests().broker(*connection, key).and_then(|of| of.former);
+            let former = self.requests.lock().broker(*connection, key).and_then(|of| of.former);
             let registering = caller.register_stock(register, former, deadline);
             Ok(poll_blocking_if(permit.is_large, registering).await?)
         });
@@ -195,12 +196,12 @@ impl Registrations {
             Ok(compared) => {
                 let unchanged = compared.content_digest.map(|digest| (*hash, digest));
                 let (epoch, address) = (compared.registered.epoch, &header.broker_addr);
-                if let Some(broker) = self.requests().broker(*connection, key) {
+                if let Some(broker) = self.requests.lock().broker(*connection, key) {
                     broker.registered(epoch, unchanged);
                 }
                 let (liveness, now) = (&self.service.liveness, Instant::now());
                 let has_ended =
-                    liveness.connections().registered(*connection, key, address, epoch, now);
+                    liveness.connections.lock().registered(*connection, key, address, epoch, now);
                 self.after_renewal(*connection, key, has_ended);
                 self.registered(compared.registered.master)
             }
@@ -257,7 +258,8 @@ impl Registrations {
         address: &str,
     ) -> Result<(), ServiceError> {
         let now = Instant::now();
-        let own = self.service.liveness.connections().owned_epoch(connection, &key, address, now);
+        let own =
+            self.service.liveness.connections.lock().owned_epoch(connection, &key, address, now);
         let own = match own {
             Some(own) => Some(own),
             None => self.service.epoch_if_disconnected(&key, address).await,
@@ -275,8 +277,8 @@ impl Registrations {
         let attempt = || caller.unregister(unregister.clone(), deadline);
         match retry(deadline, is_temporary, attempt).await {
             Ok(_) => {
-                self.requests().leave(connection, &key);
-                self.service.liveness.connections().unregistered(connection, &key);
+                self.requests.lock().leave(connection, &key);
+                self.service.liveness.connections.lock().unregistered(connection, &key);
                 if let Some(master_epoch) = master_epoch {
                     self.service.hand_over(&key.name, address, master_epoch).await;
                 }

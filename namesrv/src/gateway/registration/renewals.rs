@@ -125,7 +125,7 @@ impl Registrations {
         let (this, id) = (Arc::clone(self), connection.id());
         let view = self.service.reads().view_unchecked();
         let live = view.tables.registration(&key).filter(|live| *live.address == *address);
-        let latest = self.service.liveness.connections().latest(id, &key);
+        let latest = self.service.liveness.connections.lock().latest(id, &key);
         let epoch = latest.max(live.map(|live| live.epoch));
         let queued = epoch.map(|epoch| (epoch, self.arrive(connection, &key, address)));
         async move {
@@ -155,7 +155,7 @@ impl Registrations {
         if let StockRenewalAnswer::Unchanged { .. } = answer {
             let (key, epoch, now) = (&renewal.key, renewal.epoch, Instant::now());
             let has_ended =
-                self.service.liveness.connections().renewed(connection, key, epoch, now);
+                self.service.liveness.connections.lock().renewed(connection, key, epoch, now);
             self.after_renewal(connection, key, has_ended);
         }
         Ok(answer)

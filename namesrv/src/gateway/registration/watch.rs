@@ -25,20 +25,20 @@ pub(super) async fn follow(
                     // An HTTP registration inherits no connection. Its first one is the broker's presence request.
                     let view = service.reads().view_unchecked();
                     if LiveBroker::stock(&view.tables, &change.key).is_some() {
-                        let mut known = service.liveness.connections();
+                        let mut known = service.liveness.connections.lock();
                         known.epoch_began(&change.key, change.epoch, &change.address);
                     }
                 }
                 RegistrationEvent::Expired(cause) => {
-                    service.liveness.others().forget(&change.key, change.epoch);
+                    service.liveness.others.lock().forget(&change.key, change.epoch);
                     close(&registrations, &change.key, change.epoch, cause);
                 }
                 RegistrationEvent::Superseded
                 | RegistrationEvent::Unregistered
                 | RegistrationEvent::Deposed
                 | RegistrationEvent::AddressReused => {
-                    service.liveness.others().forget(&change.key, change.epoch);
-                    service.liveness.connections().forget(&change.key, change.epoch);
+                    service.liveness.others.lock().forget(&change.key, change.epoch);
+                    service.liveness.connections.lock().forget(&change.key, change.epoch);
                 }
             },
             Err(RecvError::Lagged(missed)) => {
@@ -49,9 +49,9 @@ pub(super) async fn follow(
                     epoch > view.applied
                         || view.tables.registration(key).is_some_and(|live| live.epoch == epoch)
                 };
-                service.liveness.others().sweep(is_live);
+                service.liveness.others.lock().sweep(is_live);
                 let ended = {
-                    let mut known = service.liveness.connections();
+                    let mut known = service.liveness.connections.lock();
                     let all = view.tables.registrations();
                     for live in all.filter(|live| live.protocol == Protocol::Remoting) {
                         known.epoch_began(&live.key, live.epoch, &live.address);
@@ -71,11 +71,11 @@ pub(super) async fn follow(
 
 /// Closes the connections on which this registration was renewed last.
 fn close(registrations: &Registrations, key: &BrokerKey, epoch: Index, cause: ExpiryCause) {
-    let mut known = registrations.service.liveness.connections();
+    let mut known = registrations.service.liveness.connections.lock();
     known.forget(key, epoch);
     let ids = known.connections_of(key, epoch);
     drop(known);
-    for connection in ids.iter().filter_map(|id| registrations.requests().connection(*id)) {
+    for connection in ids.iter().filter_map(|id| registrations.requests.lock().connection(*id)) {
         connection.close();
         tracing::info!(
             broker = %key.name, cluster = %key.cluster, id = key.id, epoch, ?cause,

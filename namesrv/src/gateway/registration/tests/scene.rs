@@ -194,7 +194,7 @@ impl ClusterScene {
     pub(super) fn restart(&mut self, id: NodeId) {
         let Replica { log, service, stop, .. } = self.replica(id);
         stop.cancel();
-        *service.liveness.connections() = ConnectionTable::new(RESTARTED);
+        *service.liveness.connections.lock() = ConnectionTable::new(RESTARTED);
         let restarted = Replica::open(Arc::clone(log), Arc::clone(service));
         self.replicas.insert(id, restarted);
     }
