@@ -1,12 +1,12 @@
 //! Durations and times as they are shown; ranges, addresses and peers as they are written.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 use std::str::FromStr;
 use std::time::Duration;
 
 use chrono::{DateTime, SecondsFormat, Utc};
 use signpost_options::{parse_duration, parse_host_port};
+pub(crate) use signpost_tls::address::{host_of, is_loopback};
 
 /// The shortest form that [`parse_duration`] reads back: `1500ms` rather than `1.5s`.
 pub(crate) fn exact_duration(duration: Duration) -> String {
@@ -63,20 +63,9 @@ impl FromStr for DurationRange {
     }
 }
 
-/// The host of a `host:port`, brackets of an IPv6 address included.
-pub(crate) fn host_of(address: &str) -> &str {
-    address.rsplit_once(':').map_or(address, |(host, _)| host)
-}
-
 /// The port of a `host:port`.
 pub(crate) fn port_of(address: &str) -> &str {
     address.rsplit_once(':').map_or("", |(_, port)| port)
-}
-
-/// Can only this machine reach this host?
-pub(crate) fn is_loopback(host: &str) -> bool {
-    let bare = host.trim_start_matches('[').trim_end_matches(']');
-    host == "localhost" || bare.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
 }
 
 /// The names or addresses in these lists, which may be written as RocketMQ's users do: `a:1;b:1`.

@@ -1,8 +1,9 @@
 //! The token that every call carries, and who could read it on its way.
 
-use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
+
+use signpost_tls::address::{host_of, is_loopback};
 
 use crate::types::Secret;
 
@@ -27,20 +28,13 @@ impl CallToken {
     /// The token is sent all the same. Clusters in a network of their own are operated like this, and an administrator
     /// needs a token before the replicas have certificates.
     pub(crate) fn goes_in_plain_text(&self, replica: &str) {
-        if !is_on_this_machine(replica) && !self.has_warned.swap(true, Ordering::Relaxed) {
+        if !is_loopback(host_of(replica)) && !self.has_warned.swap(true, Ordering::Relaxed) {
             tracing::warn!(
                 replica,
                 "a token is sent in plain text, and whoever listens on its way can use it: connect over TLS"
             );
         }
     }
-}
-
-/// Whether connections to `host:port` do not leave this machine.
-fn is_on_this_machine(replica: &str) -> bool {
-    let host = replica.rsplit_once(':').map_or(replica, |(host, _)| host);
-    let address = host.trim_start_matches('[').trim_end_matches(']').parse::<IpAddr>();
-    host == "localhost" || address.is_ok_and(|address| address.is_loopback())
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
 pub use tokio_rustls::client::TlsStream;
 
+use crate::address::host_of;
 use crate::keys::TlsKeys;
 pub use crate::verify::ServerCheck;
 
@@ -58,8 +59,7 @@ impl TlsClient {
         Io: AsyncRead + AsyncWrite + Unpin,
     {
         let config = self.keys.loaded().client(self.check).map_err(io::Error::other)?;
-        let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-        let host = host.trim_start_matches('[').trim_end_matches(']');
+        let host = host_of(address).trim_start_matches('[').trim_end_matches(']');
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
         TlsConnector::from(config).connect(name, io).await
     }

@@ -14,6 +14,7 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use signpost_remoting::Network;
+use signpost_tls::address::is_loopback;
 
 use crate::log::{Member, Status};
 
@@ -41,15 +42,12 @@ pub(crate) fn port_of(address: &str) -> Option<u16> {
 /// registers it, and anybody who connects through a proxy on a replica's machine could probe that machine's local
 /// ports.
 pub(crate) fn is_same_host_for_all_replicas(ip: IpAddr, status: &Status) -> bool {
-    let is_loopback = |member: &Member| {
-        let host = member.peer.rsplit_once(':').map_or("", |(host, _)| host);
-        let host = host.trim_matches(['[', ']']);
-        host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
-    };
+    let is_here =
+        |member: &Member| member.peer.rsplit_once(':').is_some_and(|(host, _)| is_loopback(host));
     !ip.is_unspecified()
         && !ip.is_multicast()
         && ip != IpAddr::V4(Ipv4Addr::BROADCAST)
-        && (!ip.is_loopback() || status.members.iter().all(is_loopback))
+        && (!ip.is_loopback() || status.members.iter().all(is_here))
 }
 
 /// Whether this address is in one of these networks. A loopback or link-local address means something else on each
