@@ -26,7 +26,7 @@ pub(crate) struct GroupClient<C> {
 type Members<C> = BTreeMap<u64, GroupClient<C>>;
 
 /// A consumer group that has members.
-#[derive(Debug)]
+#[derive(Debug, SmartDefault)]
 struct ConsumerGroup<C> {
     members: Members<C>,
     /// As the latest heartbeat has it, but for its subscriptions.
@@ -58,11 +58,7 @@ impl<C: Clone> Clients<C> {
         let mut changed = Vec::new();
         for data in beat.consumer_data_set {
             let name = data.group_name.clone();
-            let group = self.consumers.entry(name.clone()).or_insert_with(|| ConsumerGroup {
-                members: BTreeMap::new(),
-                data: ConsumerData::default(),
-                subscriptions: BTreeMap::new(),
-            });
+            let group = self.consumers.entry(name.clone()).or_default();
             let ids = group.ids();
             group.members.insert(number, member.clone());
             let subscribed = group.subscribe(data);

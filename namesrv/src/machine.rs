@@ -19,7 +19,7 @@ use crate::routes::pace::Pace;
 use crate::routes::{Changes, RouteTables, planted};
 
 /// The tables at one log index. They never change.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct View {
     /// The tables.
     pub tables: RouteTables,
@@ -28,6 +28,7 @@ pub struct View {
 }
 
 /// The copy that readers see. Loading it never waits for an apply, and no apply waits for readers.
+#[derive(Default)]
 pub(crate) struct PublishedTables {
     view: ArcSwap<View>,
     /// The index of the view. It changes only after the [`ChangeSink`] has been called with that view.
@@ -108,15 +109,8 @@ pub struct RouteMachine {
 impl RouteMachine {
     /// Empty tables. `sink` must not block.
     pub(crate) fn new(sink: ChangeSink) -> Self {
-        let tables = RouteTables::new();
-        let view = View { tables: tables.clone(), applied: 0 };
-        let published = Arc::new(PublishedTables {
-            view: ArcSwap::from_pointee(view),
-            applied: watch::Sender::new(0),
-            early: ArcSwapOption::empty(),
-            early_index: watch::Sender::new(0),
-            is_caught_up: AtomicBool::new(false),
-        });
+        let published = Arc::new(PublishedTables::default());
+        let tables = published.load().tables.clone();
         let readers = Arc::clone(&published);
         let pace = Pace::default().with_early_tables(move |early| readers.show_early(early));
         Self { tables, pace, published, sink }

@@ -15,7 +15,7 @@ struct HistoryScene(View);
 impl HistoryScene {
     /// Index 1 finishes the upgrade, and index 2 registers `a` with `T`.
     fn new() -> Self {
-        let mut scene = Self(View { tables: RouteTables::new(), applied: 0 });
+        let mut scene = Self(View::default());
         scene.log(RouteCommand::SetClusterVersion(ACCESS_VERSION));
         scene.register("a", 1, &["T"]);
         scene
@@ -194,7 +194,7 @@ fn nothing_is_claimed_of_what_is_forgotten() {
 
 #[test]
 fn snapshots_hold_no_history_while_earlier_releases_may_read_them() {
-    let mut scene = HistoryScene(View { tables: RouteTables::new(), applied: 0 });
+    let mut scene = HistoryScene(View::default());
     scene.log(RouteCommand::Register(registration("a", 1, &["T"])));
     assert_eq!(scene.indices(Filter::default()), [1]);
     let found = events(&scene.restored().0, Filter::default(), None, 100);

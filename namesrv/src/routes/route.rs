@@ -13,7 +13,7 @@ use super::row::{BrokerRow, Name};
 use super::tables::RouteTables;
 
 /// A topic's route. Serialises to RocketMQ's JSON, keys sorted.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct RouteView {
     /// Brokers of the topic, sorted by cluster and name.
@@ -89,11 +89,9 @@ impl RouteTables {
         let row = self.topic(topic)?;
         let mut view = RouteView {
             broker_datas: Vec::with_capacity(row.queues.len()),
-            filter_server_table: BTreeMap::new(),
-            order_topic_conf: None,
             queue_datas: Vec::with_capacity(row.queues.len()),
-            topic_queue_mapping_by_broker: BTreeMap::new(),
             modified: self.route_modified(topic, with_order_conf),
+            ..RouteView::default()
         };
         for (name, queue) in &row.queues {
             let broker = self.broker(name);
