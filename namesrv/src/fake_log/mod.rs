@@ -25,7 +25,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 pub(crate) use self::samples::status;
 pub use self::samples::{by, expiry, master, put_kv, queues, registration, unregistration};
 #[cfg(test)]
-pub(crate) use self::scene::Scene;
+pub(crate) use self::scene::{Scene, secrets_key_file};
 use crate::config::NodeConfig;
 use crate::log::{
     AdminFuture, Applied, CallError, Log, Member, MemberError, MemberRole, ProposeError,

@@ -2,8 +2,11 @@
 
 use std::sync::Arc;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use signpost_raft::machine::Index;
 use signpost_testkit::wait::until_true;
+use tempfile::NamedTempFile;
 use tokio::time::Instant;
 
 use super::FakeLog;
@@ -64,4 +67,11 @@ impl Scene {
     pub(crate) async fn until_held(&self, count: usize) {
         until_true("the proposals are held", || self.log.held() >= count).await;
     }
+}
+
+/// A file with a secrets key that consists of this byte.
+pub(crate) fn secrets_key_file(byte: u8) -> NamedTempFile {
+    let file = NamedTempFile::new().expect("a temporary file");
+    std::fs::write(&file, STANDARD.encode([byte; 32])).expect("written");
+    file
 }

@@ -3,8 +3,6 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use parking_lot::Mutex;
 use signpost_remoting::{
     Connection, Handler, RemotingCommand, Reply, SigningKey, request, response,
@@ -17,7 +15,8 @@ use crate::answers::{QueueChange, TopicChange, TopicChanged};
 use crate::config::NodeConfig;
 use crate::errors::ServiceError;
 use crate::fake_log::{
-    Decision, FakeLog, Proposals, Scene, master, put_kv, queues, registration, unregistration,
+    Decision, FakeLog, Proposals, Scene, master, put_kv, queues, registration, secrets_key_file,
+    unregistration,
 };
 use crate::routes::command::{Protocol, Register, RouteCommand};
 
@@ -229,10 +228,9 @@ async fn a_deletion_that_a_stock_broker_has_made_before_it_failed_is_not_repeate
 
 #[tokio::test]
 async fn a_broker_that_checks_signatures_takes_the_key_for_brokers() {
-    let dir = tempfile::tempdir().expect("a temporary directory");
-    let secrets_key = dir.path().join("secrets.key");
-    std::fs::write(&secrets_key, STANDARD.encode([7; 32])).expect("written");
-    let scene = Scene::on_loopback(|config| config.remoting.secrets_key_file = Some(secrets_key));
+    let file = secrets_key_file(7);
+    let scene =
+        Scene::on_loopback(|config| config.remoting.secrets_key_file = Some(file.path().into()));
     scene.log.apply(RouteCommand::SetClusterVersion(2));
     let secret = "not-a-real-secret";
     let key = Some(SigningKey::new("ak", secret));

@@ -1,7 +1,5 @@
 //! A caller is judged by the replica that it calls, by the leader, and when its write is applied.
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use signpost_api::{NewProof, SigningKey};
 use signpost_raft::replica::CallFuture;
 use signpost_testkit::wait::until_true;
@@ -12,16 +10,13 @@ use super::*;
 use crate::access::{AccessChange, AccessMode, AccessRole, Identity, Need};
 use crate::alarms::SECRETS_KEY;
 use crate::answers::{ModeChange, StockRenewal, StockRenewalAnswer};
+use crate::fake_log::secrets_key_file;
 
 /// A replica whose secrets key consists of this byte.
 fn replica(node_id: NodeId, key: Option<u8>) -> (Arc<FakeLog>, Arc<NameService>) {
-    let dir = tempfile::tempdir().expect("a temporary directory");
+    let file = key.map(secrets_key_file);
     let mut config = NodeConfig::new(node_id, "test");
-    if let Some(byte) = key {
-        let file = dir.path().join("secrets.key");
-        std::fs::write(&file, STANDARD.encode([byte; 32])).expect("written");
-        config.remoting.secrets_key_file = Some(file);
-    }
+    config.remoting.secrets_key_file = file.as_ref().map(|file| file.path().into());
     FakeLog::lead(config)
 }
 

@@ -5,8 +5,6 @@ mod roles;
 
 use std::sync::Arc;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use signpost_api::NewProof;
 use signpost_remoting::server::SecuredListener;
 use signpost_remoting::{
@@ -21,8 +19,8 @@ use tokio_util::sync::CancellationToken;
 use crate::access::{AccessMode, AccessRole};
 use crate::answers::ModeChange;
 use crate::config::{NodeConfig, RemotingReads};
-use crate::fake_log::FakeLog;
 use crate::fake_log::stock_broker::stock;
+use crate::fake_log::{FakeLog, secrets_key_file};
 use crate::gateway::listener::serve_on;
 use crate::routes::command::RouteCommand;
 use crate::service::NameService;
@@ -69,11 +67,9 @@ struct SecuredReplica {
 
 impl SecuredReplica {
     async fn start(security: PortSecurity, trusted_network: &str) -> Self {
-        let dir = tempfile::tempdir().expect("a temporary directory");
-        let secrets_key = dir.path().join("secrets.key");
-        std::fs::write(&secrets_key, STANDARD.encode([7; 32])).expect("written");
+        let file = secrets_key_file(7);
         let mut config = NodeConfig::new(1, "test");
-        config.remoting.secrets_key_file = Some(secrets_key);
+        config.remoting.secrets_key_file = Some(file.path().into());
         config.remoting.trusted_networks = vec![trusted_network.parse().expect("a network")];
         // Lookups take their fast path then, and all other reads the usual one.
         config.remoting.reads = RemotingReads::Local;
