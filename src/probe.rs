@@ -100,15 +100,13 @@ mod tests {
     use futures_util::{SinkExt as _, StreamExt as _};
     use signpost_client::TcpDialer;
     use signpost_remoting::{FrameCodec, RemotingCommand, response};
-    use tokio::net::TcpListener;
     use tokio_util::codec::Framed;
 
     use super::*;
 
     /// A name server of RocketMQ's own: it closes a connection that brings something else than frames.
     async fn rocketmq() -> String {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let address = listener.local_addr().expect("an address").to_string();
+        let (listener, address) = signpost_testkit::listen().await;
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
                 let mut frames = Framed::new(stream, FrameCodec::default());
@@ -124,8 +122,7 @@ mod tests {
 
     #[tokio::test]
     async fn rocketmqs_port_is_told_from_one_where_nobody_answers() {
-        let mute = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let silent = mute.local_addr().expect("an address").to_string();
+        let (_mute, silent) = signpost_testkit::listen().await;
         let rocketmq = rocketmq().await;
         let prober = Prober::anonymous(Arc::new(TcpDialer));
         let said = prober.wrong_ports(&[silent, rocketmq.clone()], true).await;

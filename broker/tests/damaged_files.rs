@@ -13,7 +13,6 @@ use signpost_testkit::needs::{Need, skipped};
 use signpost_testkit::nonsense::{with_bytes_changed, with_piece_repeated};
 use signpost_testkit::random::Random;
 use support::{Stage, try_start};
-use tokio::net::TcpListener;
 
 #[global_allocator]
 static MEMORY: PeakAlloc = PeakAlloc;
@@ -70,8 +69,7 @@ async fn a_damaged_file_is_named_and_nothing_is_lost() {
     fill(&stage).await;
     let Stage { names, broker, directory, config, .. } = stage;
     assert!(broker.shutdown().await.is_clean());
-    let taken = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let listen = taken.local_addr().unwrap().to_string();
+    let (_taken, listen) = signpost_testkit::listen().await;
     let blocked = BrokerConfig { listen, ..config };
     read_all(&blocked).await.expect("all is well");
     for name in FILES {

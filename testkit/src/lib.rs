@@ -41,3 +41,10 @@ pub mod wait;
 pub fn hex(text: &str) -> bytes::BytesMut {
     hex::decode(text.replace(char::is_whitespace, "")).expect("digits").into_iter().collect()
 }
+
+/// Listens on a free port of this machine, and returns its address too.
+pub async fn listen() -> (tokio::net::TcpListener, String) {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+    let address = listener.local_addr().expect("it is bound").to_string();
+    (listener, address)
+}

@@ -11,7 +11,7 @@ use signpost_client::types::TopicConfig;
 use signpost_client::{Client, Dial, Dialing, Options};
 use signpost_remoting::response;
 use signpost_testkit::wait::{PATIENCE, until_seen};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use crate::support::{Names, Peer, SOON, Stage, config, know, start};
@@ -82,7 +82,7 @@ async fn a_new_disk_registers_above_the_highest_incarnation_and_keeps_it() {
 async fn without_any_name_replica_it_serves_what_it_knows_and_registers_when_one_comes() {
     let directory = tempfile::tempdir().unwrap();
     know(directory.path(), &["Known"]);
-    let address = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap().to_string();
+    let (_, address) = signpost_testkit::listen().await;
     let broker = start(&config(&format!("http://{address}"), directory.path(), &[])).await;
     let producer = Peer::new(&broker, "g", "p");
     producer.store("Known", 0, &["x"]).await;

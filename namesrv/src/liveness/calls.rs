@@ -76,7 +76,6 @@ mod tests {
     use signpost_testkit::certificates::TestAuthority;
     use signpost_testkit::wait::PATIENCE;
     use signpost_tls::PortSecurity;
-    use tokio::net::TcpListener;
     use tokio_util::sync::CancellationToken;
 
     use super::*;
@@ -84,8 +83,7 @@ mod tests {
 
     /// Starts a broker that answers with the names in the caller's certificate.
     async fn listen(security: PortSecurity) -> String {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-        let address = listener.local_addr().expect("bound").to_string();
+        let (listener, address) = signpost_testkit::listen().await;
         let listener = SecuredListener::new(listener, security);
         let (limits, never) = (ServerLimits::default(), CancellationToken::new());
         let answer = |connection: &Connection, _: RemotingCommand| {

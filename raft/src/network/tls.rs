@@ -124,15 +124,13 @@ mod tests {
     use signpost_testkit::certificates::TestAuthority;
     use signpost_tls::replica_name;
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-    use tokio::net::TcpListener;
 
     use super::*;
     use crate::network::Tcp;
 
     /// What a replica of this kind dials with, and its port.
     async fn replica(security: PortSecurity) -> (Arc<dyn Network>, Box<dyn Listener>, String) {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let address = listener.local_addr().expect("bound").to_string();
+        let (listener, address) = signpost_testkit::listen().await;
         let (network, listener) = secured(Arc::new(Tcp), Box::new(listener), security);
         (network, listener, address)
     }

@@ -19,7 +19,6 @@ use signpost_raft::network::Tcp;
 use signpost_raft::replica::Replica;
 use signpost_testkit::needs::{self, Need};
 use signpost_testkit::power_cut::{Watched, all_over, failures, writes_before};
-use tokio::net::TcpListener;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::machine::{WordMachine, Words};
@@ -55,8 +54,7 @@ impl LoneReplica {
                 Err(error) => return Err(error.to_string()),
             }
         };
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-        let address = listener.local_addr().expect("it listens").to_string();
+        let (listener, address) = signpost_testkit::listen().await;
         let config = Config {
             peers: BTreeMap::from([(1, address)]),
             election_timeout_min: Duration::from_millis(40),

@@ -18,7 +18,6 @@ use signpost_testkit::requests::frames;
 use signpost_testkit::wait::until_within;
 use signpost_tls::PortSecurity;
 use tokio::io::{AsyncWriteExt, DuplexStream, duplex};
-use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio_util::codec::FramedRead;
@@ -129,8 +128,7 @@ impl Recording {
     }
 
     pub(crate) async fn start_on_tcp(self, security: PortSecurity) -> Running<String> {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap().to_string();
+        let (listener, address) = signpost_testkit::listen().await;
         self.serve(SecuredListener::new(listener, security), ServerLimits::default(), address)
     }
 

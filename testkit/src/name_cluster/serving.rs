@@ -13,7 +13,6 @@ use serde_json::to_string;
 use signpost_client::BoxedStream;
 use signpost_client::tls::{AcceptedStream, TlsKeys, TlsPeer};
 use signpost_client::types::{ClusterStatus, Member, Routes, headers};
-use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
@@ -25,8 +24,8 @@ type Answer = Response<Full<Bytes>>;
 impl FakeCluster {
     /// Serves replica 0 on a port. Returns its address, and what the latest connection has proved.
     pub async fn listen(&self, keys: Option<TlsKeys>) -> (String, watch::Receiver<TlsPeer>) {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let (address, fake) = (listener.local_addr().expect("bound").to_string(), self.clone());
+        let (listener, address) = crate::listen().await;
+        let fake = self.clone();
         let (peers, latest) = watch::channel(TlsPeer::default());
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {

@@ -13,7 +13,6 @@ use signpost_remoting::{
 use signpost_testkit::requests::{command, route};
 use signpost_testkit::wait::PATIENCE;
 use signpost_tls::PortSecurity;
-use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
 use crate::access::{AccessMode, AccessRole};
@@ -84,8 +83,7 @@ impl SecuredReplica {
     }
 
     async fn serve(log: Arc<FakeLog>, service: Arc<NameService>, security: PortSecurity) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-        let address = listener.local_addr().expect("bound").to_string();
+        let (listener, address) = signpost_testkit::listen().await;
         let (listener, stop) = (SecuredListener::new(listener, security), CancellationToken::new());
         tokio::spawn(serve_on(Arc::clone(&service), listener, stop.clone()));
         Self { log, service, address, client: Client::new(ClientOptions::default()), stop }
