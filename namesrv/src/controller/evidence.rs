@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::heartbeats::{Beat, Heard};
+use super::heartbeats::{Beat, Heard, length};
 use crate::liveness::evidence::Dialled;
 use crate::routes::group::{ElectionCause, Group};
 
@@ -103,13 +103,17 @@ fn best_of(all: &[Heard]) -> Option<Heard> {
     let is_open =
         |heard: &&Heard| heard.open_for.is_some() && heard.age < latest.age + heard.beat.timeout;
     let open = || all.iter().filter(is_open);
+    // A replica that was paused reads the heartbeats of a former process late. They must not vouch for the new one's log.
+    let is_short = |of: &&Heard| length(of.beat.progress) < length(of.before_start).max(Some(1));
+    let progress = open().find(is_short).unwrap_or(latest).beat.progress;
     // A broker that starts talks to one replica, which may not have known its former process. The others have.
-    let before_start = |heard: &Heard| match heard.beat.progress == latest.beat.progress {
+    let before_start = |heard: &Heard| match heard.beat.progress == progress {
         true => heard.before_start,
         false => heard.beat.progress.max(heard.before_start).filter(|_| open().count() == 1),
     };
     Some(Heard {
         beat: Beat {
+            progress,
             is_callable: all.iter().any(|heard| heard.beat.is_callable),
             ..latest.beat.clone()
         },

@@ -24,9 +24,9 @@ impl GroupEvidence {
         has_lost_all || (log < former && length(log) < lengths.max().min(length(former)))
     }
 
-    /// Whether this member's log cannot be checked, because no replica has heard it, as right after their restart.
+    /// Whether this member's log cannot be checked, because no replica that has answered hears its present process.
     pub(super) fn is_unchecked(&self, group: &Group, id: u64) -> bool {
-        self.of(group, id).is_none() && group.logs.contains_key(&id)
+        !self.of(group, id).is_some_and(Heard::is_running) && group.logs.contains_key(&id)
     }
 
     /// The change that records the logs that have grown. A record is urgent if it is a member's first in a master epoch, or

@@ -216,6 +216,11 @@ fn a_slave_that_returns_with_less_of_its_log_is_not_elected() {
     }
     let reports = vec![heard(1, 10), closed(2, 10), reporting(2, 1, None)];
     assert_eq!(election(&group(), reports), None, "only another replica knows its former log");
+    for length in [None, Some(0), Some(50)] {
+        let new = Heard { age: SECOND, before_start: Some(log(100)), ..reporting(2, 1, length) };
+        let reports = vec![heard(1, 10), new, closed(2, 0)];
+        assert_eq!(election(&group(), reports), None, "a paused replica hears the former process");
+    }
 }
 
 #[test]
@@ -240,8 +245,11 @@ fn the_recorded_logs_outlast_the_heartbeats_and_allow_what_a_slave_must_cut() {
     assert_eq!((logs[&2], logs.get(&4)), (log(95), None), "an older epoch counts only in sync");
     let evidence = GroupEvidence::new(&group, [with(1, 90), with(2, 89)]);
     assert_eq!([1, 2, 3].map(|id| evidence.former_length(&group, id)), [None, Some(90), Some(80)]);
-    for (heard, is_elected) in [(vec![], false), (vec![with(1, 90)], true)] {
-        let restarted = GroupEvidence { heard, master_end: Some((1, ElectionCause::Restarted)) };
+    for (heard, is_elected) in
+        [(None, false), (Some(closed(1, 0)), false), (Some(heard(1, 0)), true)]
+    {
+        let mut restarted = GroupEvidence::new(&group, heard);
+        restarted.master_end = Some((1, ElectionCause::Restarted));
         assert_eq!(next_change(&group, &restarted, 0, None).is_some(), is_elected);
     }
     for (reports, is_elected, why) in [
