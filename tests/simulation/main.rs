@@ -83,7 +83,7 @@ const LEAST_OF_EACH: [Required; 6] = [
 
 /// And all together, if they are as many as usual. Counted from what happened, not from what was
 /// meant to: a paused leader, say, counts when another one led by the time it went on.
-const LEAST_OF_ALL: [Required; 40] = [
+const LEAST_OF_ALL: [Required; 41] = [
     ("operations", 100_000),
     ("faults", 2_000),
     ("leader changes", 1_000),
@@ -120,6 +120,7 @@ const LEAST_OF_ALL: [Required; 40] = [
     ("elections: Silent", 10),
     ("elections: Restarted", 10),
     ("elections: Operator", 10),
+    ("fault: group member without its log", 50),
     ("messages that a group acknowledged", 10_000),
     ("access control enforced", 50),
     ("fault: access control relaxed", 100),

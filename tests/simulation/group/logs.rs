@@ -138,7 +138,7 @@ impl Logs {
 /// Checks what must hold of a group (docs/GROUPS.md): in the tables at each log index, and in the members' logs.
 /// Returns the violations, and counts the elections by their causes.
 pub(crate) fn check(truth: &Truth, logs: &Logs, counters: &mut Counters) -> Judged {
-    let mut wrong = of_messages(logs);
+    let (mut wrong, mut unrecorded) = (Vec::new(), BTreeSet::new());
     let entries = truth.entries();
     let changes =
         entries.filter(|(_, entry)| matches!(entry.command, RouteCommand::ChangeGroup { .. }));
@@ -149,9 +149,11 @@ pub(crate) fn check(truth: &Truth, logs: &Logs, counters: &mut Counters) -> Judg
         wrong.extend(why.map(|why| format!("at index {index} {why}: {before:?} became {after:?}")));
         if let Some(election) = after.elections.last().filter(|last| last.index == index) {
             counters.add(&format!("elections: {:?}", election.cause), 1);
+            unrecorded.extend(after.logs.is_empty().then_some(after.master_epoch));
         }
         before = Some(Group::clone(after));
     });
+    wrong.extend(of_messages(logs, &unrecorded));
     Judged { violations: wrong, judged: logs.count() }
 }
 
@@ -171,13 +173,18 @@ fn of_change(before: &Group, after: &Group) -> Option<&'static str> {
     }
 }
 
-fn of_messages(logs: &Logs) -> Vec<String> {
+/// `unrecorded` holds the epochs whose master was elected without a record of its log.
+fn of_messages(logs: &Logs, unrecorded: &BTreeSet<i32>) -> Vec<String> {
     let mut wrong = Vec::new();
     for (number, (epoch, log)) in logs.masters.iter().enumerate() {
         if logs.masters[..number].iter().any(|(other, _)| other == epoch) {
             wrong.push(format!("two processes were the master in epoch {epoch}"));
         }
-        let earlier = logs.acknowledged.iter().filter(|(_, acknowledged)| *acknowledged < epoch);
+        // Before the first record an empty log may pass, and then the earlier messages are lost (docs/GROUPS.md).
+        let emptied =
+            logs.masters.iter().filter(|(of, log)| log.is_empty() && unrecorded.contains(of));
+        let since = emptied.map(|(of, _)| *of).filter(|of| of <= epoch).max().unwrap_or(0);
+        let earlier = logs.acknowledged.iter().filter(|(_, at)| (since..*epoch).contains(at));
         let mut lost = earlier.filter(|(message, _)| log.get(message.1) != Some(message));
         wrong.extend(lost.next().map(|(message, acknowledged)| {
             format!("the master of epoch {epoch} lacks {message:?}, acknowledged in epoch {acknowledged}")

@@ -1,6 +1,6 @@
 //! A broker group of three, in a third of the seeds. Its members speak to the replicas as to a controller, over
-//! RocketMQ's protocol, and copy a log of numbered messages among themselves, in memory. They are killed, frozen and cut
-//! off from each other beside all other faults, and an operator elects masters.
+//! RocketMQ's protocol, and copy a log of numbered messages among themselves, in memory. Beside all other faults they are
+//! killed, frozen, cut off from each other and started without their logs, and an operator elects masters.
 //!
 //! | file | holds |
 //! | --- | --- |
@@ -19,7 +19,7 @@ use signpost_chaos::random::Random;
 use tokio::task::JoinHandle;
 
 pub(crate) use self::logs::check;
-use self::logs::{Logs, MEMBERS};
+use self::logs::{Logs, MEMBERS, Message};
 use self::process::MemberProcess;
 use crate::faults::Targets;
 use crate::operator;
@@ -40,6 +40,8 @@ pub(crate) struct BrokerGroup {
     processes: [Option<JoinHandle<()>>; MEMBERS],
     /// When each member is well again. `None` means that it is.
     until: [Option<Duration>; MEMBERS],
+    /// The log that a member was started without, and when its volume is mounted again.
+    unmounted: [Option<(Vec<Message>, Duration)>; MEMBERS],
     starts: u64,
     next: Duration,
 }
@@ -53,6 +55,7 @@ impl BrokerGroup {
             logs: Arc::default(),
             processes: Default::default(),
             until: [Some(first); MEMBERS],
+            unmounted: Default::default(),
             starts: 0,
             next: first + Duration::from_secs(3),
         })
@@ -74,22 +77,25 @@ impl BrokerGroup {
         let number = master.unwrap_or_else(|| self.random.below(MEMBERS as u64) as usize);
         let until = now + self.random.millis(HOLDS_MS.0, HOLDS_MS.1);
         self.until[number] = self.until[number].max(Some(until));
-        let mut logs = self.logs.lock();
-        let fault = match self.random.below(8) {
+        let fault = match self.random.below(10) {
             0..3 => {
-                if let Some(process) = self.processes[number].take() {
-                    process.abort();
-                }
-                logs.end_process(number);
+                self.kill(number);
                 "group member killed"
             }
             3..5 => {
-                logs.members[number].is_frozen = true;
+                self.logs().members[number].is_frozen = true;
                 "group member frozen"
             }
             5..7 => {
-                logs.members[number].is_cut_off = true;
+                self.logs().members[number].is_cut_off = true;
                 "group member cut off"
+            }
+            7..9 if self.unmounted[number].is_none() => {
+                self.kill(number);
+                let log = std::mem::take(&mut self.logs().members[number].log);
+                let mounted = until + self.random.millis(HOLDS_MS.0, HOLDS_MS.1);
+                self.unmounted[number] = Some((log, mounted));
+                "group member without its log"
             }
             _ => {
                 let replica = *self.random.pick(&targets.cluster.present());
@@ -101,9 +107,24 @@ impl BrokerGroup {
         targets.counters.add_fault(fault);
     }
 
+    fn kill(&mut self, number: usize) {
+        if let Some(process) = self.processes[number].take() {
+            process.abort();
+        }
+        self.logs().end_process(number);
+    }
+
     /// Ends the faults whose time is over by then.
     pub(crate) fn heal(&mut self, targets: &mut Targets, by: Duration) {
         for number in 0..MEMBERS {
+            // A member that has copied a master's log meanwhile keeps that one.
+            if let Some((log, at)) = self.unmounted[number].take_if(|(_, at)| *at <= by)
+                && self.logs().members[number].log.is_empty()
+            {
+                self.kill(number);
+                self.logs().members[number].log = log;
+                self.until[number].get_or_insert(at);
+            }
             if self.until[number].take_if(|until| *until <= by).is_none() {
                 continue;
             }

@@ -90,7 +90,11 @@ impl MemberProcess {
                 let body = serde_json::to_vec(&wanted).expect("numbers");
                 self.ask(controller, asked.with_body(body)).await;
             } else if epoch == 0 {
-                self.ask(controller, self.request(request::CONTROLLER_ELECT_MASTER)).await;
+                // A broker without a role asks for nothing else.
+                let asked = self.request(request::CONTROLLER_ELECT_MASTER);
+                if !self.ask(controller, asked).await.ext.contains("masterBrokerId") {
+                    continue;
+                }
             }
             let asked = self.request(request::CONTROLLER_GET_REPLICA_INFO);
             self.learn(&self.ask(controller, asked).await);
@@ -117,7 +121,7 @@ impl MemberProcess {
         loop {
             if (self.shared.settings.remoting)().iter().any(|(member, _)| *member == replica) {
                 let last = self.logs.lock().members[self.number].log.last().copied();
-                let (epoch, offset) = last.unwrap_or((-1, 0));
+                let (epoch, offset) = last.map_or((-1, 0), |(epoch, place)| (epoch, place + 1));
                 let mut heartbeat = self.request(request::BROKER_HEARTBEAT);
                 heartbeat.ext.insert("epoch", epoch.to_string());
                 heartbeat.ext.insert("maxOffset", offset.to_string());
