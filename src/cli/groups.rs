@@ -121,8 +121,8 @@ fn members(groups: &[GroupEntry]) -> String {
             let had = |bytes| format!("member {id} of {name} had at least {bytes} bytes before\n");
             notes.extend(member.former_max_offset.map(had));
         }
-        notes
-            .extend(problem.iter().map(|why| format!("{name} has no master that serves: {why}\n")));
+        let no_master = |why| format!("{name} has no master that serves: {why}\n");
+        notes.extend(problem.iter().map(no_master));
     }
     table.to_string() + &notes.concat()
 }

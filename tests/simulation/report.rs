@@ -1,6 +1,7 @@
 //! What has happened in a seed and what it found, and running seeds each in a process of its own.
 
 use std::fmt;
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::ops::Range;
 use std::process::Command;
 
@@ -135,13 +136,9 @@ pub(crate) fn count_entries(evidence: &Evidence, truth: &Truth, counters: &mut C
     }
 }
 
-/// A hash of everything that clients saw, with its times (FNV-1a).
+/// A hash of everything that clients saw, with its times.
 pub(crate) fn fingerprint(evidence: &Evidence) -> String {
-    let mut hash: u64 = 0xCBF2_9CE4_8422_2325;
-    for operation in &evidence.operations {
-        for byte in operation.line().bytes() {
-            hash = (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01B3);
-        }
-    }
+    let lines: Vec<_> = evidence.operations.iter().map(Operation::line).collect();
+    let hash = BuildHasherDefault::<DefaultHasher>::new().hash_one(lines);
     format!("{hash:016x}")
 }

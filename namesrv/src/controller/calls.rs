@@ -112,7 +112,7 @@ impl NameService {
     pub(crate) async fn lead_group_call(
         &self,
         caller: &Caller,
-        (cluster, name): (Option<ClusterName>, BrokerName),
+        (said, name): (Option<ClusterName>, BrokerName),
         call: GroupCall,
         deadline: Instant,
     ) -> Result<Answer, ServiceError> {
@@ -129,14 +129,11 @@ impl NameService {
         }
         let known =
             self.reads.view_unchecked().tables.group(&name).map(|group| group.cluster.clone());
-        let cluster = match (cluster, known) {
-            (Some(said), Some(known)) if said != known => {
-                return Err(refused(&name, GroupRefusal::OtherCluster(known)));
-            }
-            (said, known) => {
-                said.or(known).ok_or_else(|| refused(&name, GroupRefusal::UnknownGroup))?
-            }
-        };
+        let unknown = || refused(&name, GroupRefusal::UnknownGroup);
+        let cluster = known.or(said.clone()).ok_or_else(unknown)?;
+        if said.is_some_and(|said| said != cluster) {
+            return Err(refused(&name, GroupRefusal::OtherCluster(cluster)));
+        }
         let locked = LockedGroup { service: self, caller, cluster, name: &name, deadline };
         Ok(match call {
             GroupCall::ClaimId { id, check_code } => {

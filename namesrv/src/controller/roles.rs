@@ -103,9 +103,5 @@ impl NameService {
 }
 
 fn publish(changes: &watch::Sender<GroupRoles>, now: GroupRoles) {
-    changes.send_if_modified(|roles| {
-        let has_changed = *roles != now;
-        *roles = now;
-        has_changed
-    });
+    changes.send_if_modified(|roles| std::mem::replace(roles, now) != *roles);
 }

@@ -29,7 +29,7 @@ const ADOPTION_STEP: i32 = 1_000;
 pub(crate) const ADOPTED_EPOCH_MAX: i32 = 1_000_000;
 
 /// The brokers of one name.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Group {
     pub cluster: ClusterName,
     /// By controller id.
@@ -67,7 +67,7 @@ pub struct Progress {
 }
 
 /// Who is the master, or may become the first one.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Mastership {
     /// This member. It stays the master after its death, until another one can be elected.
     Held(u64),
@@ -77,6 +77,7 @@ pub enum Mastership {
     Awaited(String),
     /// The group has worked without this controller, and nobody knows which broker has all messages. An operator must
     /// choose, unless a running master registers.
+    #[default]
     Unknown,
 }
 
@@ -276,15 +277,10 @@ impl Group {
         let awaited = |master: &Registration| Mastership::Awaited(master.address.to_string());
         Self {
             cluster: cluster.to_owned(),
-            members: BTreeMap::new(),
             next_id: 1,
             mastership: registered.map_or(Mastership::FirstToAsk, awaited),
             master_epoch: registered.map_or(0, |master| master.master_epoch()),
-            in_sync: BTreeSet::new(),
-            in_sync_epoch: 0,
-            preferred: None,
-            elections: Vec::new(),
-            logs: BTreeMap::new(),
+            ..Self::default()
         }
     }
 

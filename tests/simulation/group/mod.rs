@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 use signpost_chaos::random::Random;
-use tokio::task::JoinHandle;
+use tokio_util::task::AbortOnDropHandle;
 
 pub(crate) use self::logs::check;
 use self::logs::{Logs, MEMBERS, Message};
@@ -37,7 +37,7 @@ pub(crate) struct BrokerGroup {
     seed: u64,
     random: Random,
     logs: Arc<Mutex<Logs>>,
-    processes: [Option<JoinHandle<()>>; MEMBERS],
+    processes: [Option<AbortOnDropHandle<()>>; MEMBERS],
     /// When each member is well again. `None` means that it is.
     until: [Option<Duration>; MEMBERS],
     /// The log that a member was started without, and when its volume is mounted again.
@@ -108,9 +108,7 @@ impl BrokerGroup {
     }
 
     fn kill(&mut self, number: usize) {
-        if let Some(process) = self.processes[number].take() {
-            process.abort();
-        }
+        self.processes[number] = None;
         self.logs().end_process(number);
     }
 
@@ -140,7 +138,7 @@ impl BrokerGroup {
             let (logs, shared) = (Arc::clone(&self.logs), targets.clients.clone());
             let process = MemberProcess { number, logs, shared };
             let run = process.run(Random::fork(self.seed, FIRST_STREAM + self.starts));
-            self.processes[number] = Some(targets.spawn(run));
+            self.processes[number] = Some(AbortOnDropHandle::new(targets.spawn(run)));
         }
     }
 }

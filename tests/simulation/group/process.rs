@@ -80,10 +80,8 @@ impl MemberProcess {
 
     async fn follow(&self, controller: &mut Controller) {
         loop {
-            let (epoch, wanted) = {
-                let mut logs = self.logs.lock();
-                (logs.members[self.number].epoch, logs.wanted(self.number))
-            };
+            let epoch = self.logs.lock().members[self.number].epoch;
+            let wanted = self.logs.lock().wanted(self.number);
             if let Some(wanted) = wanted {
                 let mut asked = self.request(request::CONTROLLER_ALTER_SYNC_STATE_SET);
                 asked.ext.insert("masterEpoch", epoch.to_string());
