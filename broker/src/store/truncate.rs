@@ -12,6 +12,7 @@ use super::derived::Derived;
 use super::epochs::Epochs;
 use super::open::take_in;
 use super::own::{self, Kind};
+use super::queues::Queue;
 use super::recovery::replay;
 use super::segment::{Segment, create, cut_log};
 use super::writer::{Writer, WriterRole};
@@ -125,12 +126,8 @@ impl Derived {
         let log_min = self.queues.read().log_min;
         // A slave cannot write into the log where the queues end whose messages it has removed. The cut may leave any
         // queue without messages, so each one keeps its first offset.
-        let firsts: Vec<_> = self
-            .queues
-            .read()
-            .all()
-            .map(|(topic, id, queue)| (topic.clone(), id, queue.min))
-            .collect();
+        let first = |(topic, id, queue): (&String, _, &Queue)| (topic.clone(), id, queue.min);
+        let firsts: Vec<_> = self.queues.read().all().map(first).collect();
         self.clear(log_min).context("remove queues and index")?;
         for (topic, queue_id, first) in firsts.into_iter().filter(|(.., first)| *first > 0) {
             self.queues.write().ensure(&topic, queue_id).begin_at(first);
