@@ -185,10 +185,9 @@ impl Service {
                 }
                 let next = progress.offset_table.entry(level).or_insert(0);
                 *due = self.deliver(level, next).await.unwrap_or_else(|refused| {
-                    let reason = refused.remark;
                     tracing::warn!(
                         level,
-                        reason,
+                        reason = refused.remark,
                         "delayed messages are not delivered, trying again"
                     );
                     Some(now + AGAIN_MS)

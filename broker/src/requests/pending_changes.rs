@@ -1,6 +1,7 @@
 //! Fetches the changes of topics that the name cluster still has for this broker, and makes them.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use signpost_client::types::{TopicPut, TopicTodo};
@@ -73,7 +74,8 @@ impl Service {
         for (topic, todo) in listed {
             let Err(refused) = self.make_changes(&cluster, &topic, todo).await else { continue };
             let reason = refused.remark;
-            if logged.get(&topic) != Some(&reason) {
+            // A broker that is stopping refuses all changes. They stay pending, so that is no fault.
+            if logged.get(&topic) != Some(&reason) && !self.stopping.load(Ordering::Relaxed) {
                 tracing::warn!(topic, reason, "cannot change a topic as the name cluster has it");
             }
             self.name_cluster.failed_changes.lock().insert(topic, reason);
