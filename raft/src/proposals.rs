@@ -14,8 +14,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
+use futures_util::stream::{BoxStream, FuturesOrdered, StreamExt as _};
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::{ClientWriteError, ForwardReason};
@@ -42,6 +42,8 @@ const HOLD_MAX: Duration = Duration::from_millis(2);
 
 /// Replaces [`HOLD_MAX`] if the previous batch ends with a command that takes long to apply.
 const LONG_HOLD_MAX: Duration = Duration::from_secs(5);
+
+type Proposed<O> = Result<Applied<O>, ProposeError>;
 
 /// An applied command.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -85,11 +87,7 @@ impl<M: Machine> Replica<M> {
     ///
     /// # Errors
     /// See [`ProposeError`]. If the deadline passes, the outcome is [`ProposeError::Unknown`].
-    pub async fn propose(
-        &self,
-        command: M::Command,
-        deadline: Instant,
-    ) -> Result<Applied<M::Outcome>, ProposeError> {
+    pub async fn propose(&self, command: M::Command, deadline: Instant) -> Proposed<M::Outcome> {
         self.propose_in_term(command, None, deadline).await
     }
 
@@ -100,27 +98,28 @@ impl<M: Machine> Replica<M> {
         command: M::Command,
         term: Option<Term>,
         deadline: Instant,
-    ) -> Result<Applied<M::Outcome>, ProposeError> {
+    ) -> Proposed<M::Outcome> {
         let _permit = self.core.proposals.try_acquire().map_err(|_| ProposeError::Overloaded)?;
         let proposed = timeout_at(deadline, self.propose_admitted(command, term)).await;
         proposed.unwrap_or(Err(ProposeError::Unknown))
     }
 
-    /// Proposes a command and waits without a deadline until it is applied on this replica, or until this replica can
-    /// no longer learn its outcome. If too many commands are in progress, this one takes the next free place.
+    /// Like [`Replica::propose_in_term`], but waits without a deadline until the command is applied here, or this replica
+    /// cannot learn its outcome. If too many commands are in progress, this one takes the next free place.
     pub async fn propose_until_known(
         &self,
         command: M::Command,
-    ) -> Result<Applied<M::Outcome>, ProposeError> {
+        term: Option<Term>,
+    ) -> Proposed<M::Outcome> {
         let _permit = self.core.proposals.acquire().await.expect("the semaphore is never closed");
-        self.propose_admitted(command, None).await
+        self.propose_admitted(command, term).await
     }
 
     async fn propose_admitted(
         &self,
         command: M::Command,
         term: Option<Term>,
-    ) -> Result<Applied<M::Outcome>, ProposeError> {
+    ) -> Proposed<M::Outcome> {
         let encoded =
             codec::encode(&command).map_err(|error| ProposeError::TooLarge(error.to_string()))?;
         let takes_long = (self.takes_long)(&command);
@@ -141,7 +140,7 @@ impl Core {
         command: Vec<u8>,
         takes_long: bool,
         term: Option<Term>,
-    ) -> BoxFuture<'_, Result<Applied<Bytes>, ProposeError>> {
+    ) -> BoxFuture<'_, Proposed<Bytes>> {
         Box::pin(async move {
             match self.write_confirmed(Payload(Bytes::from(command)), takes_long, term).await {
                 Some(Ok(written)) => {
@@ -197,20 +196,17 @@ pub(crate) async fn write_batches(core: Arc<Core>, mut waiting: mpsc::Receiver<P
     while !batch.is_empty() || waiting.recv_many(&mut batch, BATCH_MAX).await > 0 {
         // A long command is dropped if its proposer has given up. Otherwise repeated ones would pile up here.
         batch.retain(|proposal| !(proposal.takes_long && proposal.answer.is_closed()));
-        for proposal in batch.extract_if(.., |proposal| proposal.term.is_some()) {
-            write_in_term(&core, proposal).await;
-        }
         if batch.is_empty() {
             continue;
         }
         let long = batch.iter().position(|proposal| proposal.takes_long);
         let proposals = batch.drain(..long.map_or(batch.len(), |at| at + 1));
         let (commands, answers): (Vec<_>, Vec<_>) =
-            proposals.map(|proposal| (proposal.command, proposal.answer)).unzip();
-        let Ok(mut results) = core.raft.client_write_many(commands).await else { return };
+            proposals.map(|proposal| ((proposal.command, proposal.term), proposal.answer)).unzip();
+        let Some(mut results) = write_batch(&core, commands).await else { return };
         let mut answering = Box::pin(async move {
             for answer in answers {
-                let Some(Ok(written)) = results.next().await else { return };
+                let Some(Some(written)) = results.next().await else { return };
                 // The proposer may have given up.
                 answer.send(written).ok();
             }
@@ -229,22 +225,28 @@ pub(crate) async fn write_batches(core: Arc<Core>, mut waiting: mpsc::Receiver<P
     }
 }
 
-/// Proposes a command that names its term. It goes alone, because openraft cannot check the term of a batch.
-async fn write_in_term(core: &Arc<Core>, proposal: Proposal) {
-    let Proposal { command, term: Some(term), answer, .. } = proposal else { return };
-    let (responder, written) = ProgressResponder::complete_only();
-    // If openraft has stopped, `answer` is dropped, which tells the proposer so.
-    core.raft.write(command).with_leader(term).responder(responder).await.ok();
-    core.spawn(async move {
-        if let Ok(written) = written.await {
-            answer.send(written.map(Into::into)).ok();
-        }
-    });
+/// Hands one batch to openraft, and returns its results in order. `None` means that openraft has stopped.
+async fn write_batch(
+    core: &Core,
+    commands: Vec<(Payload, Option<Term>)>,
+) -> Option<BoxStream<'static, Option<Written>>> {
+    if commands.iter().all(|(_, term)| term.is_none()) {
+        let commands: Vec<_> = commands.into_iter().map(|(command, _)| command).collect();
+        return Some(core.raft.client_write_many(commands).await.ok()?.map(Result::ok).boxed());
+    }
+    // openraft checks the term only of a single command. It merges consecutive commands of one term itself.
+    let mut results = FuturesOrdered::new();
+    for (command, term) in commands {
+        let (responder, written) = ProgressResponder::complete_only();
+        let write = core.raft.write(command).responder(responder);
+        let write = if let Some(term) = term { write.with_leader(term) } else { write };
+        write.await.ok()?;
+        results.push_back(written);
+    }
+    Some(results.map(|written| Some(written.ok()?.map(Into::into))).boxed())
 }
 
-/// Waits until this replica's current leadership ends. The next batch must then go to openraft at
-/// once, which refuses it. If the batch waited and this replica became leader again, it would
-/// propose commands that it had decided on in an earlier term.
+/// Waits until this replica's current leadership ends. The next batch then goes to openraft at once, which refuses it.
 async fn leadership_ends(core: &Core) {
     let mut metrics = core.raft.server_metrics();
     let vote = metrics.borrow_watched().vote;

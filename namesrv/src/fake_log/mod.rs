@@ -280,18 +280,18 @@ impl Log for FakeLog {
         term: Option<Term>,
         deadline: Instant,
     ) -> ProposeFuture<'_> {
-        if term.is_some_and(|term| term != self.status.borrow().term) {
-            return Box::pin(async { Err(ProposeError::NotLeader { leader: None }) });
-        }
         if self.held() >= self.proposals_max {
             return Box::pin(async { Err(ProposeError::Overloaded) });
         }
-        let proposed = self.propose_until_known(command);
+        let proposed = self.propose_until_known(command, term);
         let late = |_| Err(ProposeError::Unknown);
         Box::pin(async move { timeout_at(deadline, proposed).await.unwrap_or_else(late) })
     }
 
-    fn propose_until_known(&self, command: RouteCommand) -> ProposeFuture<'_> {
+    fn propose_until_known(&self, command: RouteCommand, term: Option<Term>) -> ProposeFuture<'_> {
+        if term.is_some_and(|term| term != self.status.borrow().term) {
+            return Box::pin(async { Err(ProposeError::NotLeader { leader: None }) });
+        }
         let leader = self.status.borrow().leader;
         if leader != Some(self.status.borrow().node_id) {
             return Box::pin(ready(Err(ProposeError::NotLeader { leader })));

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream;
-use signpost_raft::machine::Index;
+use signpost_raft::machine::{Index, Term};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
@@ -25,7 +25,7 @@ const SCAN_INTERVAL_MAX: Duration = Duration::from_millis(800);
 
 /// One scan or inquiry proposes at most this many expiries at once. Further expiries wait for their turn, but their leases
 /// are already marked as expiring.
-const PROPOSALS_AT_ONCE: usize = 256;
+pub(super) const PROPOSALS_AT_ONCE: usize = 256;
 
 /// What is known of a proposed expiry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -79,7 +79,7 @@ impl Lessor {
             state.reconcile(&view.tables, now);
         }
         let overdue = state.leases.overdue(now);
-        self.begin_expiries(state, overdue, None, ExpiryCause::Silent);
+        self.begin_expiries(state, overdue, &round, ExpiryCause::Silent);
     }
 
     /// Records for each broker in `checked` whether its process has ended. Then proposes the expiry of the brokers in `due`,
@@ -100,16 +100,15 @@ impl Lessor {
         if due.is_empty() {
             return due;
         }
-        self.begin_expiries(&mut state, due, Some(round.started), ExpiryCause::Closed)
+        self.begin_expiries(&mut state, due, round, ExpiryCause::Closed)
     }
 
-    /// Ends these leases, except those that were renewed after the time `unless_renewed_after`. While the brake holds,
-    /// it ends none. Returns the leases whose expiry is proposed.
+    /// Proposes the expiry of these leases, unless the brake holds. Returns the leases whose expiry is proposed.
     fn begin_expiries(
         self: &Arc<Self>,
         state: &mut LessorState,
         mut brokers: Vec<(BrokerKey, Index)>,
-        unless_renewed_after: Option<Instant>,
+        round: &Round,
         cause: ExpiryCause,
     ) -> Vec<(BrokerKey, Index)> {
         let verdict = state.brake.judge(&state.leases, Instant::now());
@@ -117,6 +116,7 @@ impl Lessor {
         if !verdict.allows_removal() {
             return Vec::new();
         }
+        let unless_renewed_after = (cause == ExpiryCause::Closed).then_some(round.started);
         brokers
             .retain(|(key, epoch)| state.leases.mark_expiring(key, *epoch, unless_renewed_after));
         for broker in &brokers {
@@ -124,16 +124,17 @@ impl Lessor {
             state.pending.insert(broker.clone(), outcome);
         }
         if !brokers.is_empty() {
-            let (lessor, due) = (Arc::clone(self), stream::iter(brokers.clone()));
+            let (lessor, due, term) = (Arc::clone(self), stream::iter(brokers.clone()), round.term);
             self.tasks.spawn(async move {
-                let propose = |(key, epoch)| lessor.propose_expiry(key, epoch, cause);
+                let propose = |(key, epoch)| lessor.propose_expiry(key, epoch, cause, term);
                 due.for_each_concurrent(PROPOSALS_AT_ONCE, propose).await;
             });
         }
         brokers
     }
 
-    async fn propose_expiry(&self, key: BrokerKey, epoch: Index, cause: ExpiryCause) {
+    /// The expiry may enter the log only in the `term` of its decision, because a later leader may renew the lease.
+    async fn propose_expiry(&self, key: BrokerKey, epoch: Index, cause: ExpiryCause, term: Term) {
         self.counters.proposed_expiries.fetch_add(1, Ordering::Relaxed);
         let expire = Expire { key: key.clone(), epoch, cause };
         let command = match self.published.peek().tables.cluster_version() >= ACCESS_VERSION {
@@ -141,7 +142,7 @@ impl Lessor {
             false => RouteCommand::Expire(expire),
         };
         // There is no deadline: the lease must stay marked until the outcome is known.
-        let proposed = self.log.propose_until_known(command).await;
+        let proposed = self.log.propose_until_known(command, Some(term)).await;
         if let Ok(applied) = &proposed
             && applied.outcome != RouteOutcome::Expired
         {

@@ -316,7 +316,6 @@ async fn an_expiry_with_an_unknown_outcome_is_answered_503_and_a_later_round_dec
 #[tokio::test(start_paused = true)]
 async fn an_expiry_still_under_way_stays_undecided_in_a_new_term_of_the_same_leader() {
     let (scene, epoch) = Scene::with_an_expiry_under_way().await;
-    // Lost and won again before the proposal reached the log: it lands in the new term.
     scene.log.begin_term(3, 1);
     sleep(Duration::from_secs(2)).await;
     let heartbeat = scene.heartbeat("a", epoch);
@@ -324,6 +323,24 @@ async fn an_expiry_still_under_way_stays_undecided_in_a_new_term_of_the_same_lea
     assert!(!heartbeat.is_finished(), "acknowledged, it would be lost when the entry is applied");
     assert!(scene.log.decide(Decision::Apply));
     assert_eq!(heartbeat.await.expect("no panic"), Err(ServiceError::Expired));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_expiry_that_waits_for_its_turn_is_dropped_when_another_replica_has_led() {
+    let scene = Scene::new();
+    for number in 0..=super::expiry::PROPOSALS_AT_ONCE {
+        scene.add_broker(&format!("b{number}")).await;
+    }
+    scene.log.set_proposals(Proposals::Hold);
+    within(TTL, || scene.service.lessor.release_brake()).await;
+    within(TTL, || scene.log.held() > 0).await;
+    // The leader of term 2 may have renewed the lease of the one broker whose expiry is not in the log.
+    scene.log.begin_term(3, 1);
+    scene.log.set_proposals(Proposals::Apply);
+    while scene.log.decide(Decision::Apply) {}
+    sleep(TTL - SCAN).await;
+    assert_eq!(scene.tables().registrations().count(), 1);
+    within(SOON + SCAN, || scene.tables().registrations().count() == 0).await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -54,8 +54,8 @@ pub(crate) trait Log: Send + Sync + 'static {
         deadline: Instant,
     ) -> ProposeFuture<'_>;
 
-    /// Proposes a command. Returns when it is applied here, or when this replica can no longer learn its outcome.
-    fn propose_until_known(&self, command: RouteCommand) -> ProposeFuture<'_>;
+    /// Like [`Log::propose`], but waits until the command is applied here, or this replica cannot learn its outcome.
+    fn propose_until_known(&self, command: RouteCommand, term: Option<Term>) -> ProposeFuture<'_>;
 
     /// Waits for a read-index round that begins after this call (Raft thesis, section 6.4). Returns when this replica
     /// has applied and published everything up to the round's index.
@@ -119,8 +119,8 @@ impl Log for Replica<RouteMachine> {
         Box::pin(self.propose_in_term(command, term, deadline))
     }
 
-    fn propose_until_known(&self, command: RouteCommand) -> ProposeFuture<'_> {
-        Box::pin(Replica::propose_until_known(self, command))
+    fn propose_until_known(&self, command: RouteCommand, term: Option<Term>) -> ProposeFuture<'_> {
+        Box::pin(Replica::propose_until_known(self, command, term))
     }
 
     fn read_index<'a>(
@@ -194,7 +194,7 @@ impl From<MemberError> for ServiceError {
 }
 
 /// Proposes commands, and limits how many are in flight. Two kinds of command skip this limit, and wait until the log
-/// has room: expiries (the lessor proposes them directly), and changes of broker groups that are proposed without a term.
+/// has room: expiries (the lessor proposes them directly), and changes of broker groups.
 /// So a flood of writes cannot keep a dead broker in the routes, or leave a group without a master.
 ///
 /// From cluster version [`ACCESS_VERSION`] on, each log entry names its caller. Earlier releases cannot read such
@@ -251,7 +251,7 @@ impl Proposer {
         term: Option<Term>,
         deadline: Instant,
     ) -> Result<Applied<RouteOutcome>, ServiceError> {
-        let is_limited = term.is_some() || !matches!(command, RouteCommand::ChangeGroup { .. });
+        let is_limited = !matches!(command, RouteCommand::ChangeGroup { .. });
         let _permit = is_limited.then(|| self.in_flight.acquire()).transpose()?;
         if deadline <= Instant::now() {
             // A definite refusal is better than a proposal with an unknown outcome.
@@ -269,7 +269,7 @@ impl Proposer {
         let proposed = if is_limited {
             self.log.propose(command, term, deadline).await
         } else {
-            let proposed = timeout_at(deadline, self.log.propose_until_known(command)).await;
+            let proposed = timeout_at(deadline, self.log.propose_until_known(command, term)).await;
             proposed.unwrap_or(Err(ProposeError::Unknown))
         };
         let applied = proposed.map_err(|error| match error {

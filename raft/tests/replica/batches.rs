@@ -50,7 +50,7 @@ async fn beyond_the_limit_a_command_is_refused_unless_it_has_no_deadline() {
     let (first, second, patient) = join3(
         lead.replica.propose("first".into(), soon()),
         lead.replica.propose("second".into(), soon()),
-        lead.replica.propose_until_known("patient".into()),
+        lead.replica.propose_until_known("patient".into(), None),
     )
     .await;
     first.expect("it has the only place");
@@ -80,9 +80,13 @@ async fn a_command_of_an_earlier_term_is_refused_although_the_same_replica_leads
     propose([other], "between").await;
     take_over(other, lead).await;
     propose([lead], "again").await;
-    let late = lead.replica.propose_in_term("late".into(), Some(earlier), soon()).await;
+    let (late, current, any) = tokio::join!(
+        lead.replica.propose_until_known("late".into(), Some(earlier)),
+        lead.replica.propose_in_term("current".into(), Some(lead.replica.status().term), soon()),
+        lead.replica.propose("any".into(), soon()),
+    );
     assert_eq!(late, Err(ProposeError::NotLeader { leader: None }));
-    let current = Some(lead.replica.status().term);
-    lead.replica.propose_in_term("current".into(), current, soon()).await.expect("its own term");
-    assert_eq!(lead.values(), ["before", "between", "again", "current"]);
+    assert_eq!(lead.replica.propose_in_term("late".into(), Some(earlier), soon()).await, late);
+    assert_eq!(current.expect("its own term").index + 1, any.expect("the same batch").index);
+    assert_eq!(lead.values(), ["before", "between", "again", "current", "any"]);
 }

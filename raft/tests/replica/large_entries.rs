@@ -75,7 +75,8 @@ async fn nothing_is_appended_behind_a_long_command_until_it_is_applied() {
         assert!(is_applied || last <= long, "entry {last} is appended before {long} is applied");
         is_applied
     });
-    let [first, second] = [LONG, "later"].map(|word| lead.replica.propose(word.into(), soon()));
+    let first = lead.replica.propose_in_term(LONG.into(), Some(lead.replica.status().term), soon());
+    let second = lead.replica.propose("later".into(), soon());
     let (first, second, ()) = tokio::join!(biased; first, second, watching);
     assert_eq!((first.map(|one| one.index), second.map(|one| one.index)), (Ok(long), Ok(long + 1)));
 }
