@@ -10,7 +10,7 @@ use signpost_raft::machine::Index;
 use tokio::time::Instant;
 
 use super::evidence::GroupEvidence;
-use super::plan::{may_join, next_change, successor, why_no_master};
+use super::plan::{may_join, may_lack_messages, next_change, successor, why_no_master};
 use crate::access::{ACCESS_VERSION, Caller};
 use crate::answers::Written;
 use crate::errors::{ServiceError, Unavailable};
@@ -274,12 +274,12 @@ impl LockedGroup<'_> {
         if !evidence.is_alive(group, id) {
             return Err(refused(self.name, GroupRefusal::NotAlive(id)));
         }
-        let has_lost = evidence.has_lost_messages(group, id);
-        if has_lost && !force {
+        let needs_force = may_lack_messages(group, evidence, id);
+        if needs_force && !force {
             return Err(refused(self.name, GroupRefusal::NotInSync(id)));
         }
-        if has_lost || group.master() != Some(id) {
-            let is_forced = has_lost || (force && !group.may_elect(id));
+        if needs_force || group.master() != Some(id) {
+            let is_forced = needs_force || (force && !group.may_elect(id));
             let cause = if is_forced { ElectionCause::Forced } else { ElectionCause::Operator };
             let former_epoch = group.master_epoch;
             self.change(&mut state, GroupChange::Elect { id, former_epoch, cause }).await?;

@@ -26,7 +26,7 @@ impl GroupEvidence {
 
     /// Whether this member's log cannot be checked, because no replica that has answered hears its present process.
     pub(super) fn is_unchecked(&self, group: &Group, id: u64) -> bool {
-        !self.of(group, id).is_some_and(Heard::is_running) && group.logs.contains_key(&id)
+        !self.of(group, id).is_some_and(Heard::is_running) && self.former_log(group, id).is_some()
     }
 
     /// The change that records the logs that have grown. A record is urgent if it is a member's first in a master epoch, or
@@ -72,5 +72,17 @@ impl GroupEvidence {
         before_start
             .filter(|log| !forced.any(|of| of.master == id && log.epoch < of.master_epoch))
             .max(group.logs.get(&id).copied())
+            .max(self.copied_before_restart(group).filter(|_| group.master() == Some(id)))
+    }
+
+    /// The latest log that any member has copied from the master's former processes. The present epoch is left out,
+    /// because a slave's last heartbeat may be newer than the master's.
+    fn copied_before_restart(&self, group: &Group) -> Option<Progress> {
+        let restarts = group.elections.windows(2).rev().take_while(|pair| {
+            pair[0].master == pair[1].master && pair[1].cause == ElectionCause::Restarted
+        });
+        let epochs = restarts.last()?[0].master_epoch..group.master_epoch;
+        let logs = group.members.keys().filter_map(|id| self.reported_log(group, *id));
+        logs.filter(|log| epochs.contains(&log.epoch)).max()
     }
 }

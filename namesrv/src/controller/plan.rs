@@ -57,6 +57,13 @@ fn may_lack_store(group: &Group, evidence: &GroupEvidence, id: u64) -> bool {
         && evidence.of(group, id).and_then(bytes) < Some(least)
 }
 
+/// Whether an operator must force the election of this member, even if the tables would allow it.
+pub(super) fn may_lack_messages(group: &Group, evidence: &GroupEvidence, id: u64) -> bool {
+    let is_awaiting = matches!(group.mastership, Mastership::Awaited(_));
+    evidence.has_lost_messages(group, id)
+        || (is_awaiting && next_master(group, evidence, None).is_none())
+}
+
 fn next_master(
     group: &Group,
     evidence: &GroupEvidence,

@@ -267,6 +267,25 @@ fn the_recorded_logs_outlast_the_heartbeats_and_allow_what_a_slave_must_cut() {
     }
 }
 
+#[test]
+fn without_a_record_a_restarted_master_must_have_what_was_copied_from_it() {
+    use ElectionCause::{Forced, Restarted};
+    for (id, cause, own, other, has_lost, why) in [
+        (1, Restarted, (-1, 0), (1, 50), true, "it is empty"),
+        (1, Restarted, (1, 49), (1, 50), true, "it lacks the end"),
+        (1, Restarted, (1, 50), (1, 50), false, "it has all"),
+        (1, Restarted, (2, 50), (2, 60), false, "the slave's heartbeat is newer"),
+        (1, Forced, (-1, 0), (1, 50), false, "an operator has accepted the loss"),
+        (2, Restarted, (1, 49), (1, 50), false, "it was a slave in that epoch"),
+    ] {
+        let elect = GroupChange::Elect { id, former_epoch: 1, cause };
+        let group = Group::after(Some(&group()), (2, "C", &elect), None).unwrap().unwrap();
+        let heard = [reporting(id, own.0, Some(own.1)), reporting(4, other.0, Some(other.1))];
+        let evidence = GroupEvidence::new(&group, heard);
+        assert_eq!(evidence.has_lost_messages(&group, id), has_lost, "{why}");
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_growing_log_is_recorded_at_first_and_then_every_five_minutes() {
     let scene = lone_leader_of_a_pair();
@@ -459,6 +478,26 @@ async fn the_repeated_requests_of_brokers_that_wait_for_an_election_write_no_log
     let claim = GroupCall::ClaimId { id: 2, check_code: "a-2:10911".into() };
     caller.call_group::<Written>((None, "a".into()), claim, scene.deadline()).await.unwrap();
     assert_eq!(scene.log.proposed(), []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_awaited_master_whose_log_is_in_doubt_is_elected_only_by_force() {
+    let (scene, change) = (lone_leader_of_a_pair(), GroupChange::Adopt { master_epoch: 2 });
+    let mut register = Register { address: "a-1:10911".into(), ..registration("a", 1, &[]) };
+    register.data_version.state_version = 2;
+    scene.log.apply(RouteCommand::Register(register));
+    let adopt = RouteCommand::ChangeGroup { cluster: "C".into(), name: "a".into(), change };
+    scene.log.apply(by(Identity::Operator { replica: 1 }, adopt));
+    assert_eq!(
+        scene.tables().group("a").unwrap().mastership,
+        Mastership::Awaited("a-1:10911".into())
+    );
+    for (id, force) in [(None, false), (Some(1), false), (Some(1), true)] {
+        let (caller, call) = (scene.operator(), GroupCall::Elect { id, force });
+        let answer = caller.call_group::<GroupState>((None, "a".into()), call, scene.deadline());
+        let cause = answer.await.ok().map(|state| state.group.elections[1].cause);
+        assert_eq!(cause, force.then_some(ElectionCause::Forced));
+    }
 }
 
 #[tokio::test(start_paused = true)]
