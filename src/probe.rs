@@ -14,7 +14,7 @@ use crate::units::{host_of, is_loopback, port_of};
 /// How long something may take to show which protocol it speaks.
 const PROTOCOL_PATIENCE: Duration = Duration::from_millis(500);
 
-/// By default, and in `signpost dev`, the port of RocketMQ's protocol is so much above HTTP's.
+/// By default, and in `signpost dev`, the port of RocketMQ's protocol is this much above HTTP's.
 const REMOTING_ABOVE_HTTP: u16 = 1000;
 
 /// Asks single replicas over the same connections as the client.

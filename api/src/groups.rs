@@ -123,7 +123,7 @@ pub struct MemberLog {
     pub log_epoch: i32,
     /// The length of its log, in bytes.
     pub max_offset: i64,
-    /// After so long without a heartbeat it counts as dead. `None` means 10 s.
+    /// After this long without a heartbeat it counts as dead. `None` means 10 s.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout_ms: Option<u64>,
 }

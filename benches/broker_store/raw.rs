@@ -22,7 +22,7 @@ fn segment(directory: &Path) -> Result<File> {
     Ok(file)
 }
 
-/// Writes of so many bytes, one behind the other, a second; and the CPU time of each, in µs. With synchronous flush
+/// Writes of this many bytes, one behind the other, a second; and the CPU time of each, in µs. With synchronous flush
 /// fdatasync follows each.
 pub(crate) fn writes(
     directory: &Path,

@@ -100,7 +100,7 @@ impl<C: ClientConnection> Callers for Vec<Caller<C>> {
     }
 }
 
-/// So many callers. `open` connects the one of a number, and `request` makes its request of a turn.
+/// This many callers. `open` connects the one of a number, and `request` makes its request of a turn.
 pub(crate) async fn open_callers<C: ClientConnection>(
     count: usize,
     open: impl AsyncFn(usize) -> Result<C>,
@@ -141,7 +141,7 @@ pub(crate) struct Compared {
     pub(crate) cpu_us: Rounds,
 }
 
-/// Lets the lanes call in turn, each for so many seconds in each round, and reports what they show.
+/// Lets the lanes call in turn, each for this many seconds in each round, and reports what they show.
 pub(crate) async fn compare(rounds: usize, seconds: f64, mut lanes: Vec<Lane>) -> Result<Compared> {
     for lane in &mut lanes {
         lane.callers.run(WARM_UP).await?;

@@ -185,7 +185,7 @@ pub(crate) struct RepeatsArgs {
     /// For how long, in seconds
     #[arg(long, default_value = "60")]
     seconds: u64,
-    /// After so many seconds each broker repeats itself to each replica, as RocketMQ's do after 30
+    /// After this many seconds each broker repeats itself to each replica, as RocketMQ's do after 30
     #[arg(long, default_value = "30")]
     every_seconds: u64,
 }

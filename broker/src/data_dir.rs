@@ -12,7 +12,7 @@ use signpost_client::{BrokerIdentity, Incarnations};
 use crate::config::BrokerConfig;
 use crate::{durable, table_file};
 
-/// So many former incarnations are remembered.
+/// This many former incarnations are remembered.
 const FORMER_MAX: usize = 16;
 
 /// Incarnations stay below this: JSON numbers are exact only so far.

@@ -4,7 +4,7 @@
 //!
 //! - a topic's route, when a send names a topic or queue that the broker's own table lacks;
 //! - a topic's route, before it stores the first message of a topic that it has created itself, because consumers find a
-//!   topic only through the name cluster;
+//!   topic only through the name cluster (retry and dead-letter topics are exempt);
 //! - the pending topic changes, after each registration and every second;
 //! - a topic's readable queues on all brokers, when a consumer asks for its assignment.
 
@@ -74,9 +74,9 @@ pub(crate) struct NameCluster {
     /// Topics that an operator has changed or deleted at this broker. Each stays here until the name cluster has
     /// acknowledged the change, because until then the name cluster may still return the old topic.
     pub(crate) changed_here: TopicSet,
-    /// Topics whose deletion the name cluster has ordered and this broker has not finished. The broker retries the deletion,
-    /// which would delete new messages, so it refuses them. This repeats what `TopicChanges` knows, for sends to read
-    /// without its lock.
+    /// Topics whose deletion the name cluster has ordered and this broker has not finished. The broker refuses new messages
+    /// for them, because a retry of the deletion would delete these too. This repeats what `TopicChanges` knows, for sends
+    /// to read without its lock.
     pub(crate) being_deleted: TopicSet,
     /// Why pending changes failed at the last catch-up, by topic. A failure that repeats is logged once.
     pub(crate) failed_changes: Mutex<BTreeMap<String, String>>,

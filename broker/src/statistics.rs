@@ -69,7 +69,7 @@ impl Counted {
         Self { messages: 0.into(), bytes: 0.into(), times: 0.into(), notes: Mutex::new(notes) }
     }
 
-    /// Messages of so many bytes have passed, in one go.
+    /// Messages of this many bytes have passed, in one go.
     pub(crate) fn add(&self, messages: usize, bytes: usize) {
         self.messages.fetch_add(messages as u64, Ordering::Relaxed);
         self.bytes.fetch_add(bytes as u64, Ordering::Relaxed);
@@ -123,7 +123,7 @@ impl Counted {
 pub(crate) struct Statistics(RwLock<HashMap<String, Counted>>);
 
 impl Statistics {
-    /// Messages of so many bytes have passed under this name, in one go.
+    /// Messages of this many bytes have passed under this name, in one go.
     pub(crate) fn add(&self, name: &str, messages: usize, bytes: usize, now_ms: impl Fn() -> u64) {
         let table = self.0.read();
         match table.get(name) {

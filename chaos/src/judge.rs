@@ -18,7 +18,7 @@ use crate::verdict::{Counters, Verdict, verdict};
 
 /// Claim 8 leaves time for one commit; on a busy machine it takes no longer than this.
 const COMMIT: Duration = Duration::from_secs(1);
-/// A leader counts its rounds as broken only when none was confirmed for so long: twice the longest
+/// A leader counts its rounds as broken only when none was confirmed for this long: twice the longest
 /// election timeout. Shorter breaks, in which no scan counts, cannot be seen from outside.
 const UNSEEN_BREAK: Duration = Duration::from_secs(1);
 /// The value of the replicas' option `brake-share` with which the mass-expiry brake never holds.

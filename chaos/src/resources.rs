@@ -28,13 +28,13 @@ pub(crate) fn used(at: Duration, node: NodeId, pid: u32) -> Option<ResourceUsage
     Some(ResourceUsage { at, node, pid, resident_bytes, descriptors })
 }
 
-/// Memory may grow by so much between the two looks of [`growth`], and by so many of a hundred parts of
+/// Memory may grow by this much between the two looks of [`growth`], and by this percentage of
 /// what it was: allocators keep some of what a process has freed.
 const RESIDENT_SLACK_BYTES: u64 = 24 << 20;
 const RESIDENT_SLACK_PERCENT: u64 = 15;
 /// By how many descriptors may differ: connections come and go.
 const DESCRIPTORS_SLACK: u64 = 40;
-/// At a share of the run, in hundredths, and at its end: each look lasts for so long a share of it.
+/// The first look is at this percentage of the run, and the second at its end. Each lasts for [`LOOK_PERCENT`] of it.
 const EARLY_PERCENT: u32 = 20;
 const LOOK_PERCENT: u32 = 10;
 
@@ -106,7 +106,7 @@ fn median(used: &[&ResourceUsage], of: impl Fn(&ResourceUsage) -> u64) -> u64 {
     at_most(used.iter().map(|one| of(one)).collect(), 50).unwrap_or(0)
 }
 
-/// So many of a hundred values are at most this one.
+/// This percentage of values are at most this one.
 pub(crate) fn at_most<T: Ord + Copy>(mut values: Vec<T>, percent: usize) -> Option<T> {
     values.sort_unstable();
     let place = (values.len() * percent).div_ceil(100).saturating_sub(1);

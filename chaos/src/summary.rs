@@ -34,7 +34,7 @@ pub struct Summary {
 }
 
 impl Summary {
-    /// Of these runs, which must have covered so much in all.
+    /// Of these runs, which must have covered this much in all.
     #[must_use]
     pub fn new(runs: Vec<FinishedRun>, required: &[Required]) -> Summary {
         let judgements = || runs.iter().map(|run| &run.judgement);
@@ -118,7 +118,7 @@ pub fn line(claim: &Claim) -> String {
     }
 }
 
-/// So many of a hundred failovers took at most this long; None when there are none.
+/// This percentage of failovers took at most this long; None when there are none.
 #[must_use]
 pub fn quantile(failovers: &[Failover], percent: usize) -> Option<Duration> {
     at_most(failovers.iter().map(|one| one.took).collect(), percent)

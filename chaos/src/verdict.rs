@@ -63,7 +63,7 @@ impl Counters {
         self.0.get(name).copied().unwrap_or(0)
     }
 
-    /// Counts something so many times.
+    /// Counts something this many times.
     pub fn add(&mut self, name: &str, times: u64) {
         *self.0.entry(name.to_owned()).or_default() += times;
     }

@@ -24,7 +24,7 @@ const PATIENCE: Duration = Duration::from_millis(400);
 const METRICS_INTERVAL: Duration = Duration::from_millis(500);
 /// An older status is out of date.
 const FRESH: Duration = Duration::from_millis(600);
-/// So many indices are remembered with their digests.
+/// This many indices are remembered with their digests.
 const DIGESTS_MAX: usize = 100_000;
 
 /// What was seen so far.

@@ -20,7 +20,7 @@ const MIN_ASIDE: Duration = Duration::from_millis(200);
 const MAX_ASIDE: Duration = Duration::from_secs(5);
 /// The maximum number of replicas that a client knows.
 const MAX_REPLICAS: usize = 64;
-/// A given replica counts as gone after so many failures in a row. After a single one it may be a load balancer that has
+/// A given replica counts as gone after this many failures in a row. After a single one it may be a load balancer that has
 /// just closed its connections.
 const FAILURES_OF_ONE_GONE: u32 = 2;
 /// The client asks for the members at most once in this time.

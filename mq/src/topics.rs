@@ -20,7 +20,7 @@ const WRITE: u32 = 2;
 const QUEUES_MAX: u32 = 0xFFFF;
 
 impl Client {
-    /// Creates a topic with so many queues on each master that does not have it. Where it exists, it stays as it is, so
+    /// Creates a topic with this many queues on each master that does not have it. Where it exists, it stays as it is, so
     /// a program may call this at each start.
     ///
     /// # Errors

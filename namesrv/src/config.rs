@@ -62,7 +62,7 @@ pub struct RemotingConfig {
     #[arg(long, switch = true)]
     pub return_order_conf: bool,
     /// A stock broker whose process has ended, as its closed connections and its port say, is removed
-    /// after so long, without waiting for its lease to end; 0s: it is not
+    /// after this long, without waiting for its lease to end; 0s: it is not
     #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = parse_duration)]
     pub close_grace: Duration,
     /// Networks where brokers may be dialled to find that out, such as 10.0.0.0/8 [default: only the

@@ -5,7 +5,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// Allows one line in so many seconds. It holds the time of the last line.
+/// Allows one line in this many seconds. It holds the time of the last line.
 #[derive(Debug, Default)]
 pub(crate) struct LogLimit<const SECONDS: u64 = 1>(Mutex<Option<Instant>>);
 

@@ -15,7 +15,7 @@ const BYTES_PER_SECOND: f64 = 4.0 * 1024.0 * 1024.0;
 /// The time that any large entry gets in addition.
 const MARGIN: Duration = Duration::from_millis(500);
 
-/// The additional time that it may take to send and to sync so many bytes.
+/// The additional time that it may take to send and to sync this many bytes.
 pub(crate) fn time_for(bytes: usize) -> Duration {
     Duration::from_secs_f64(bytes as f64 / BYTES_PER_SECOND)
 }

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use crate::config::answer_timeout;
 use crate::machine::NodeId;
 
-/// The quickest of so many answers counts, because a busy machine delays some answers and a slow network all.
+/// The quickest of this many answers counts, because a busy machine delays some answers and a slow network all.
 const SAMPLES: usize = 5;
 
 /// A reported round trip is rounded up to a multiple of this, because it always varies a little.

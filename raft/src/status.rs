@@ -25,10 +25,10 @@ use crate::types::{Membership, TypeConfig};
 /// applied entry.
 const UPDATE_INTERVAL: Duration = Duration::from_millis(100);
 
-/// A leader that has shown no sign of leading for so many election timeouts is not reported as the leader.
+/// A leader that has shown no sign of leading for this many election timeouts is not reported as the leader.
 const LEADER_SILENCE: u32 = 2;
 
-/// A replica that has had no leader for so long, and for so many election timeouts, reports why. An election takes
+/// A replica that has had no leader for this long, and for this many election timeouts, reports why. An election takes
 /// less.
 const LEADERLESS_MIN: Duration = Duration::from_secs(2);
 const LEADERLESS_TIMEOUTS: u32 = 4;

@@ -74,7 +74,7 @@ async fn child() {
     }
 }
 
-/// Has a process write while no file may have more than so many KiB; returns its acknowledgements and
+/// Has a process write while no file may have more than this many KiB; returns its acknowledgements and
 /// what it said.
 fn fill(dir: &Path, from: u64, kibibytes: u64, abrupt: bool) -> (u64, String) {
     fs::write(dir.join("acknowledged"), "0").expect("written");

@@ -14,7 +14,7 @@ use signpost_testkit::power_cut::{Watched, all_over, failures, writes_before};
 const CACHE_BYTES: u64 = 16 << 20;
 const CUTS: u64 = 60;
 const ACKNOWLEDGEMENTS: u64 = 120;
-/// The mark of every so many acknowledgements is synchronised before it is given.
+/// The mark of one in this many acknowledgements is synchronised before it is given.
 const MARK_SYNC_EVERY: u64 = 7;
 
 /// Which file is left out of the synchronisation.
@@ -106,7 +106,7 @@ fn cut(without: &str, after: impl IntoIterator<Item = u64>) -> Option<Vec<String
         .then(|| failures((WITHOUT, without), after, check))
 }
 
-/// Shows that this test would notice if a file were not synchronised: so many cuts lose data then.
+/// Shows that this test would notice if a file were not synchronised: this many cuts lose data then.
 fn finds_loss_without_fdatasync(without: &str, at_least: u64) {
     let Some(failures) = cut(without, all_over(ACKNOWLEDGEMENTS, CUTS)) else { return };
     println!("{} of {CUTS} cuts lost data, for example: {:?}", failures.len(), failures.first());

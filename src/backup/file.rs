@@ -15,7 +15,7 @@ use crate::output;
 /// No more is downloaded. Replicas accept no larger snapshot from each other.
 const DOWNLOAD_BYTES_MAX: u64 = 16 << 30;
 
-/// So much of a file tells its kind.
+/// This much of a file tells its kind.
 const BEGINNING_BYTES: u64 = 64;
 
 /// How the files of gzip, zstd, xz, bzip2 and zip begin.

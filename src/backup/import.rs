@@ -18,10 +18,10 @@ use crate::text;
 /// No export is larger. One of 100,000 topics on four brokers has some 60 MiB.
 const FILE_BYTES_MAX: u64 = 512 << 20;
 
-/// So many writes are under way at a time.
+/// This many writes are under way at a time.
 const WRITES_AT_ONCE: usize = 16;
 
-/// So many routes are read in one call. Their names fit into a query, however long they are.
+/// This many routes are read in one call. Their names fit into a query, however long they are.
 const ROUTES_AT_ONCE: usize = 40;
 
 /// One call.

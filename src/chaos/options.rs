@@ -51,7 +51,7 @@ pub(crate) struct ChaosArgs {
     /// Many runs, one for each of these seeds, such as 1..=100; ends with one summary
     #[arg(long, value_name = "FROM..=TO", value_parser = parse_seeds, conflicts_with_all = ["seed", "observe", "history"])]
     pub(crate) seeds: Option<(u64, u64)>,
-    /// So many of these runs go on at the same time
+    /// This many of these runs go on at the same time
     #[arg(long, value_name = "N", default_value = "1", value_parser = parse_at_once)]
     pub(crate) at_once: usize,
     /// A running cluster to be observed, by its replicas' HTTP addresses: nothing is broken

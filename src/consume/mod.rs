@@ -65,7 +65,7 @@ pub(crate) struct ConsumeArgs {
     /// Only messages with this tag, or one of them: A || B
     #[arg(long, value_name = "TAGS")]
     tag: Option<String>,
-    /// End after so many messages
+    /// End after this many messages
     #[arg(long, value_name = "N")]
     count: Option<u64>,
     /// Go on with what arrives, until Ctrl-C or --count: also over restarts of brokers and replicas,

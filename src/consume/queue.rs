@@ -198,7 +198,7 @@ impl QueueReader {
     }
 
     /// The records from an offset on, and where to go on, which may lie before that offset. While there are none, the
-    /// broker may hold the pull so long.
+    /// broker may hold the pull this long.
     async fn pull(
         &self,
         queue: &Queue,

@@ -20,7 +20,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Before the next try at a file that does not block and has no room just now.
 const ROOM_INTERVAL: Duration = Duration::from_millis(10);
 
-/// How the log says that so many lines were lost, and why.
+/// How the log says that this many lines were lost, and why.
 type Notice = Box<dyn Fn(u64, &str) -> String + Send + Sync>;
 
 /// The queue. Writing to `&LogQueue` puts one line into it, and never fails or blocks.
@@ -62,7 +62,7 @@ impl LogQueue {
         self.put_within(self.state.lock(), line, 2 * WAITING_BYTES_MAX);
     }
 
-    /// Waits until all that was put in has been written or given up, at most for so long.
+    /// Waits until all that was put in has been written or given up, at most for this long.
     pub(super) fn flush(&self, patience: Duration) {
         let mut state = self.state.lock();
         self.tell_overflow(&mut state);

@@ -304,7 +304,7 @@ impl Job {
         Ok((messages, before))
     }
 
-    /// How many messages may go now, after so many.
+    /// How many messages may go now, after this many.
     fn due(&self, taken: u64) -> u64 {
         let Some(spacing) = self.spacing else { return TOGETHER_MAX };
         let due = self.begun.elapsed().as_nanos() / spacing.as_nanos().max(1) + 1;

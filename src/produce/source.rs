@@ -20,7 +20,7 @@ const FILLER: &[u8] = b"signpost";
 const READ_BYTES: usize = 256 << 10;
 
 pub(super) enum MessageSource {
-    /// This one, so many times more.
+    /// This one, this many times more.
     Same { message: Message, left: u64 },
     /// One message for each line that is not empty.
     Lines(Lines),

@@ -82,7 +82,7 @@ impl Tally {
         self.acknowledged = false;
     }
 
-    /// Counts a send of so many messages that had no success.
+    /// Counts a send of this many messages that had no success.
     pub(super) fn failed(&mut self, error: &SendError, messages: u64) {
         let Tally { failed, unknown, errors, .. } = self;
         let count = if error.is_definite() { failed } else { unknown };

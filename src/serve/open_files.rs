@@ -17,7 +17,7 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(10);
 const FEW_LEFT: u64 = 80;
 const ENOUGH_LEFT: u64 = 70;
 
-/// Provides for so many connections at each of these options' listeners, and returns how many each may really
+/// Provides for this many connections at each of these options' listeners, and returns how many each may really
 /// have. A task in `background` warns in good time when most files are open.
 pub(crate) fn provide_for<const N: usize>(
     connections: [(&str, usize); N],
@@ -59,7 +59,7 @@ fn raise_to(wanted: u64) -> u64 {
     }
 }
 
-/// A listener's connections, when all together want so many and the process may open `limit` files.
+/// A listener's connections, when all together want this many and the process may open `limit` files.
 fn share_of(connections: usize, wanted: u64, limit: u64) -> usize {
     let available = limit - KEPT.min(limit / 2);
     if wanted <= available {

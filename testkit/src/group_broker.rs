@@ -163,7 +163,7 @@ impl GroupBroker {
         .await;
     }
 
-    /// Sends heartbeats from now on, which say that its log is so long, and that it is dead after so long without one.
+    /// Sends heartbeats from now on, which say that its log is this long, and that it is dead after this long without one.
     pub fn beat(&mut self, max_offset: i64, timeout: Duration) {
         self.fall_silent();
         let (offset, timeout) = (max_offset.to_string(), timeout.as_millis().to_string());

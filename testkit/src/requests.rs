@@ -64,7 +64,7 @@ pub fn send(header: &SendHeader, body: impl Into<Bytes>) -> RemotingCommand {
     RemotingCommand::request(code).with_ext(header.encode(code)).with_body(body)
 }
 
-/// Pulls at most so many messages of any tag. The broker may hold the pull for `hold_ms`, until there is one.
+/// Pulls at most this many messages of any tag. The broker may hold the pull for `hold_ms`, until there is one.
 pub fn pull(
     group: &str,
     (topic, queue_id): (&str, i32),

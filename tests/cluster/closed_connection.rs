@@ -9,7 +9,7 @@ use crate::support::cluster::{Cluster, Settings};
 use crate::support::proxy::Proxy;
 use crate::support::scripted::ScriptedBroker;
 
-/// So long a broker has for coming back, and once more.
+/// More than twice the time that a broker has to come back.
 const TWO_GRACES: Duration = Duration::from_millis(2_500);
 /// Several times the grace for those who come back.
 const SPAN: Duration = Duration::from_secs(5);

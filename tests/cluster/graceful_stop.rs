@@ -10,7 +10,7 @@ use crate::support::brokers::register;
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::load::Load;
 
-/// At least so many handovers are made, and more until [`QUICK_ROUNDS`] of them were quick.
+/// At least this many handovers are made, and more until [`QUICK_ROUNDS`] of them were quick.
 const ROUNDS_MIN: usize = 5;
 const ROUNDS_MAX: usize = 25;
 const QUICK_ROUNDS: usize = 3;

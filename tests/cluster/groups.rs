@@ -15,7 +15,7 @@ use crate::support::cluster::{Cluster, Settings};
 use crate::support::proxy::Proxy;
 
 const NAME: &str = "broker-a";
-/// No test waits so long, so silence is not what elects.
+/// No test waits this long, so silence is not what elects.
 const LONG: Duration = Duration::from_secs(300);
 const SHORT: Duration = Duration::from_secs(3);
 /// How long a replica waits for a former master to answer its notice. A stall may take longer, so tests that need the

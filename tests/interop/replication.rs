@@ -18,7 +18,7 @@ use crate::support::stock::broker::Broker;
 use crate::support::stock::mqadmin::Mqadmin;
 use crate::support::stock::{Version, start_cluster};
 
-/// Each master takes so many batches of so many messages, from so many senders: together 100,000 messages, which fill more
+/// Each master takes this many batches of this many messages, from this many senders: together 100,000 messages, which fill more
 /// than one segment.
 const BATCHES: usize = 125;
 const BATCH: usize = 100;

@@ -10,7 +10,7 @@ use crate::programs::{Ended, Programs};
 
 /// As many tests at once: the machine's processors are few, and some tests have times to keep.
 const AT_ONCE: usize = 2;
-/// Some bugs show only when a race ends in a certain way: a test is tried so often before it has missed one.
+/// Some bugs show only when a race ends in a certain way: a test is tried this many times before it has missed one.
 const TRIES: usize = 4;
 
 #[derive(Debug, Clone, Copy)]

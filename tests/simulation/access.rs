@@ -64,7 +64,7 @@ pub(crate) fn admin(clients: &Shared) -> ReplicaDialer {
     ReplicaDialer { token: Some(ADMIN_TOKEN.into()), ..clients.settings.dialer.clone() }
 }
 
-/// A stock broker that signs with an unknown key, for so long.
+/// A stock broker that signs with an unknown key, for this long.
 pub(crate) async fn intrude_as_stock_broker(clients: Shared, lasts: Duration) {
     let key = BrokerKey { cluster: CLUSTER.into(), name: "intruder".into(), id: 0 };
     let _ = timeout(lasts, intrude(key, clients.nic.address(UNUSED_PORT), clients.settings)).await;

@@ -181,7 +181,7 @@ fn fault_of(report: &Report) -> Option<String> {
     Some(format!("{}: {report}", short.first()?))
 }
 
-/// Each planted bug is found by a checker, within so many seeds. Only a debug build has them.
+/// Each planted bug is found by a checker, within this many seeds. Only a debug build has them.
 fn planted() -> Result<(), String> {
     // By more than the replicas' own complaints: a checker must see it in what clients were told,
     // in the journals, or in the tables.

@@ -47,11 +47,11 @@ const LAST_POWER_CUT: Duration = Duration::from_millis(59_000);
 /// Claim 10: ten election times after the last fault all is well.
 const REST_WITHIN: Duration = ELECTION_MAX.saturating_mul(10);
 
-/// So long after the last fault all replicas have the same state and answer linearizable reads. That takes longer, because
+/// This long after the last fault all replicas have the same state and answer linearizable reads. That takes longer, because
 /// a connection to a machine that lost its power must be found dead first. Each run counts how long it really took.
 const REST_AT_LAST: Duration = Duration::from_secs(20);
 
-/// Over slow links [`REFUSED`] is the grace, a log entry's syncs, and so many messages, one after the other.
+/// Over slow links [`REFUSED`] is the grace, a log entry's syncs, and this many messages, one after the other.
 const GRACE_AND_SYNCS: Duration = Duration::from_millis(1_200);
 const MESSAGES_UNTIL_GONE: u32 = 16;
 

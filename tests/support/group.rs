@@ -80,7 +80,7 @@ impl Member {
     }
 }
 
-/// Waits until the broker at this address is the master, and so many members are in sync and alive.
+/// Waits until the broker at this address is the master, and this many members are in sync and alive.
 pub(crate) async fn led_by(cluster: &Cluster, master: SocketAddr, in_sync: usize) -> GroupEntry {
     let is_wanted = |group: &GroupEntry| {
         let members = || group.members.iter().filter(|member| member.in_sync && member.alive);

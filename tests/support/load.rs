@@ -14,7 +14,7 @@ pub(crate) struct Load<T> {
 }
 
 impl<T: Send + 'static> Load<T> {
-    /// Starts so many tasks. `work` gets a clone of `tools`, the number of its task, and how often that has worked before.
+    /// Starts this many tasks. `work` gets a clone of `tools`, the number of its task, and how often that has worked before.
     pub(crate) fn with<C: Clone + Send + 'static, F: Future<Output = T> + Send>(
         tools: C,
         tasks: u64,
@@ -36,7 +36,7 @@ impl<T: Send + 'static> Load<T> {
         load
     }
 
-    /// Waits until work was done so many more times.
+    /// Waits until work was done this many more times.
     pub(crate) async fn until_more(&self, more: u64) {
         let goal = self.done.load(Ordering::Relaxed) + more;
         let is_reached = || self.done.load(Ordering::Relaxed) >= goal;

@@ -61,7 +61,7 @@ impl Cluster {
         assert!(lasted < within, "{name}: {lasted:?}");
     }
 
-    /// For so long all replicas that are up route these topics.
+    /// For this long all replicas that are up route these topics.
     pub(crate) async fn stay_routed(&self, span: Duration, topics: &[&str]) {
         throughout(span, async || {
             for id in self.up() {

@@ -8,7 +8,7 @@ use super::{BrokerConfig, ConfigError, ReplicateMode};
 
 /// The most members of a group.
 const MEMBERS_MAX: usize = 64;
-/// So much of the memory is taken to hold the end of the log. Source: RocketMQ `accessMessageInMemoryMaxRatio`.
+/// This much of the memory is taken to hold the end of the log. Source: RocketMQ `accessMessageInMemoryMaxRatio`.
 const IN_MEMORY_PERCENT: u64 = 40;
 /// The memory limit of a container, under the second and the first version of control groups.
 const LIMIT_FILES: [&str; 2] =

@@ -28,7 +28,7 @@ pub(super) struct ControllerLink {
     pub(super) data_dir: Arc<DataDir>,
     pub(super) reader: Reader,
     pub(super) address: String,
-    /// After so long without a heartbeat this broker counts as dead.
+    /// After this long without a heartbeat this broker counts as dead.
     pub(super) timeout: Duration,
     /// A replica knows no master of the group, or not this member.
     pub(super) is_unknown: Notify,

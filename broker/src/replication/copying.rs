@@ -21,9 +21,9 @@ use crate::service::Service;
 use crate::store::epochs::Epochs;
 use crate::store::{LogState, Piece};
 
-/// So many bytes before the cut are compared.
+/// This many bytes before the cut are compared.
 const COMPARED_BYTES: u64 = 4096;
-/// So many bytes are read at once, if they have arrived. They share one sync.
+/// This many bytes are read at once, if they have arrived. They share one sync.
 const READ_BYTES: usize = 1024 * 1024;
 
 const FOREIGN: &str = "this store holds messages that the master's log does not begin with";

@@ -27,12 +27,12 @@ use crate::clock;
 use crate::service::Service;
 use crate::topic_reports::report_topics;
 
-/// A member counts as dead after so long without a heartbeat, or after its lease's ttl if that is shorter. Source: RocketMQ
+/// A member counts as dead after this long without a heartbeat, or after its lease's ttl if that is shorter. Source: RocketMQ
 /// `controllerHeartBeatTimeoutMills`.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// The first and the longest pause before a slave connects again.
 const AGAIN: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(1));
-/// A master that stops waits so long for the copies of the messages that it has stored.
+/// A master that stops waits this long for the copies of the messages that it has stored.
 const LAST_COPIES: Duration = Duration::from_millis(200);
 
 pub(crate) struct Member {

@@ -50,7 +50,7 @@ use crate::refused::Refused;
 use crate::service::Service;
 use crate::store::epochs::Epoch;
 
-/// A connection of the HA port on which nothing moves for so long is closed. Source: RocketMQ `haHousekeepingInterval`.
+/// A connection of the HA port on which nothing moves for this long is closed. Source: RocketMQ `haHousekeepingInterval`.
 const SILENCE_MAX: Duration = Duration::from_secs(20);
 /// The log says this often why the broker has not joined yet, or why a slave does not copy.
 const WARN_EVERY: Duration = Duration::from_secs(30);

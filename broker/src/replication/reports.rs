@@ -140,7 +140,7 @@ pub(super) struct Traffic {
 }
 
 impl Traffic {
-    /// So many bytes of the log have passed, up to this offset. A heartbeat has none.
+    /// This many bytes of the log have passed, up to this offset. A heartbeat has none.
     pub(super) fn add(&mut self, bytes: usize, next_offset: u64, now_ms: i64) {
         let (this, last) = self.bytes_at(now_ms);
         (self.bytes, self.next_offset) = ((this + bytes as u64, last), next_offset);

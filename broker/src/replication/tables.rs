@@ -30,10 +30,10 @@ use crate::topics::{QUEUES_MAX, Topic, TopicListing};
 
 /// The pause between two copies of the offsets. Large tables are asked for less often.
 const COPY_EVERY: Duration = Duration::from_secs(1);
-/// Topics and groups are copied with every so many of them.
+/// One in this many copies includes the topics and groups.
 const SETTINGS_EVERY: u32 = 5;
 const ASK_TIMEOUT: Duration = Duration::from_secs(3);
-/// The most queues in one record of a reset. So many fit into the smallest segment.
+/// The most queues in one record of a reset. This many fit into the smallest segment.
 const RESET_QUEUES_MAX: usize = 1024;
 
 /// A change as the log has it. `None` means that the topic or the group was deleted.

@@ -15,9 +15,9 @@ use tokio::time::Instant;
 use crate::refused::{Answer, Refused, done};
 use crate::service::Service;
 
-/// A consumer is given so long to answer.
+/// A consumer is given this long to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
-/// And so long where several are asked.
+/// Each consumer is given this long if several are asked.
 const EACH_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Service {

@@ -18,7 +18,7 @@ use crate::topic_changes::LogPosition;
 const ASK_EVERY: Duration = Duration::from_secs(1);
 
 impl Service {
-    /// Makes the changes that the name cluster still has for this broker, until the token is cancelled. Usually a replica has
+    /// Fetches and applies this broker's pending topic changes, until the token is cancelled. Usually a replica has
     /// called this broker already, but replicas cannot call a broker behind a NAT, or one that is registered under a
     /// host name.
     pub(crate) async fn follow_topic_changes(self: Arc<Self>, stop: CancellationToken) {

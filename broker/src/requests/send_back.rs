@@ -98,7 +98,7 @@ impl Service {
         Ok(())
     }
 
-    /// Makes a message that a client itself sends to a retry topic a dead letter, if consuming it has
+    /// Redirects a message from a retry topic to the dead-letter topic, if consuming it has
     /// failed too often. Ordered consumers retry by themselves, so they send only what they
     /// have given up.
     pub(super) async fn divert_retry(

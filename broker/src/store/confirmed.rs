@@ -82,7 +82,7 @@ impl Reader {
         QueueBounds { max_offset: next.unwrap_or(bounds.min_offset), ..bounds }
     }
 
-    /// Whether the record of so many bytes at this log offset is confirmed.
+    /// Whether the record of this many bytes at this log offset is confirmed.
     pub(super) fn is_confirmed(&self, physical_offset: u64, bytes: usize) -> bool {
         physical_offset + bytes as u64 <= self.0.confirmed.borrow().offset
     }

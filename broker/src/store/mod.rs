@@ -142,7 +142,7 @@ impl Store {
         self.hand_over(vec![record], bytes, usize::MAX)
     }
 
-    /// Hands messages of so many bytes to the writer, unless more than `limit` would then be pending.
+    /// Hands messages of this many bytes to the writer, unless more than `limit` would then be pending.
     fn hand_over(
         &self,
         messages: Vec<StoredMessage>,

@@ -41,9 +41,9 @@ pub struct StoreOptions {
     pub flush: Flush,
     /// The time between two checkpoints. A start replays about as many messages as came in this time.
     pub checkpoint_every: Duration,
-    /// When so many queue entries and keys are only in memory, the checkpointer writes them to files in the background.
+    /// When this many queue entries and keys are only in memory, the checkpointer writes them to files in the background.
     pub write_out_at: usize,
-    /// When there are so many of them, appends wait for the checkpointer.
+    /// When there are this many of them, appends wait for the checkpointer.
     pub unwritten_max: usize,
     /// The entries of a consume queue file. A data directory must always be opened with the same number. RocketMQ:
     /// 300,000.

@@ -28,9 +28,9 @@ const READ_AGAIN: usize = 3;
 /// How much one read returns.
 #[derive(Debug, Clone, Copy)]
 pub struct Limits {
-    /// At most so many messages.
+    /// At most this many messages.
     pub messages: usize,
-    /// At most so many bytes of records; the first message is returned however large it is.
+    /// At most this many bytes of records; the first message is returned however large it is.
     pub bytes: usize,
 }
 

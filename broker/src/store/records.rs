@@ -20,7 +20,7 @@ const GAP_BYTES: u64 = 4096;
 const SPAN_BYTES: u64 = 1024 * 1024;
 /// The store timestamp of every record begins within its first bytes.
 const HEAD_BYTES: usize = 80;
-/// So many unreadable messages are logged and counted.
+/// This many unreadable messages are logged and counted.
 const UNREADABLE_MAX: usize = 10_000;
 /// Where the store timestamp lies in a record whose born host is IPv4.
 const STORE_TIME_AT: usize = 56;

@@ -73,7 +73,7 @@ pub(super) struct OpenBatch {
     store_time_ms: i64,
     /// The next offset of each queue that has messages in it.
     next_offsets: NextOffsets,
-    /// The checkpointer has been asked to write entries to files, and has not done so yet.
+    /// Whether the checkpointer has been asked to write entries to files, and has not done so yet.
     write_out_requested: bool,
 }
 

@@ -19,7 +19,7 @@ fn at<'a>(index: &'a str, fields: &[(&'a str, &'a str)]) -> Vec<(&'a str, &'a st
     [fields, &[("signpostIndex", index), ("signpostCluster", "c")]].concat()
 }
 
-/// A topic's route, with so many queues at the broker.
+/// A topic's route, with this many queues at the broker.
 fn route(queues: i32) -> String {
     let at = |broker, queues| {
         format!(

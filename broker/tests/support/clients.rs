@@ -247,7 +247,7 @@ impl Peer {
         panic!("nothing has come to {topic}");
     }
 
-    /// Waits until it has been pushed so often.
+    /// Waits until it has been pushed this many times.
     pub async fn until_pushed(&self, times: usize) {
         soon(&format!("pushed {times} times"), async || self.pushed() >= times).await;
         assert!(self.pushes.lock().iter().all(|group| *group == self.group));

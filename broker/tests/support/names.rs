@@ -33,7 +33,7 @@ pub struct Asked {
     pub fails_key_reads: bool,
     /// How many reads of keys have failed since the first registration.
     pub failed_key_reads: usize,
-    /// So many of the next patches are acknowledged, but the topics in them are ignored.
+    /// This many of the next patches are acknowledged, but the topics in them are ignored.
     pub ignored_patches: usize,
     /// The identity was held under this incarnation; lower ones are refused.
     pub highest_incarnation: u64,
@@ -83,7 +83,7 @@ impl Names {
         self.asked.lock().routes.insert(topic.to_owned(), route.to_owned());
     }
 
-    /// Waits until there were exactly so many registrations.
+    /// Waits until there were exactly this many registrations.
     pub async fn until_registered(&self, times: usize) {
         self.until("registered", |asked| asked.registrations.len() == times).await;
     }

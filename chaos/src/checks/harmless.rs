@@ -11,7 +11,7 @@ use crate::history::{Call, Operation, Read, ReadTarget, RoleChange};
 /// How long it may take until the next write goes through, on a busy machine.
 const GAP_MAX: Duration = Duration::from_secs(2);
 /// Writes wait while a large registration is replicated and applied, and all replicas share one machine here. So the
-/// gap may be a second longer for so many of its bytes.
+/// gap may be a second longer for this many of its bytes.
 const BYTES_PER_SECOND: u64 = 16 * 1024 * 1024;
 /// A read must take less than this beside a large registration.
 const READ_MAX: Duration = Duration::from_secs(1);

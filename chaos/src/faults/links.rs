@@ -10,7 +10,7 @@ use crate::network::shapes::{between, bridge, from, isolated, ring, to};
 use crate::network::{Link, Trouble};
 use crate::random::Random;
 
-/// So many of a hundred packets are lost on a lossy link.
+/// This percentage of packets are lost on a lossy link.
 const LOSS_PERCENT: u8 = 25;
 /// How long a flapping link is cut, and how long it is well.
 const FLAP_MS: (u64, u64) = (200, 600);

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::kind::{FaultKind, Lane};
 use crate::random::Random;
 
-/// Access control is to be enforced most of the time, so its changes are so many times as far apart as other faults.
+/// Access control is to be enforced most of the time, so its changes are this many times as far apart as other faults.
 const ACCESS_GAPS: u64 = 10;
 
 /// A fault to come.
@@ -21,7 +21,7 @@ pub(crate) struct PlannedFault {
     pub(super) choice: u64,
 }
 
-/// The faults of one lane, without end, of these kinds; one that is listed twice comes twice as often. So many
+/// The faults of one lane, without end, of these kinds; one that is listed twice comes twice as often. This many
 /// milliseconds, from and to, lie between two of them.
 pub(crate) fn schedule(
     seed: u64,

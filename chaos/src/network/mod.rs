@@ -34,7 +34,7 @@ pub type Link = (NodeId, NodeId);
 pub(crate) enum Trouble {
     /// Nothing arrives.
     Cut,
-    /// So many of a hundred packets are lost. Proxies, which see no packets, hold data up now and then.
+    /// This percentage of packets are lost. Proxies, which see no packets, hold data up now and then.
     Lossy(u8),
     /// Everything takes 40 ms: 80 ms there and back.
     Far,

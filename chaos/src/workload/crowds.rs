@@ -129,7 +129,7 @@ pub(crate) async fn register_at_once(clients: &ClientSettings, number: u64, coun
     format!("{} of {count} brokers registered within {took:.1} s", registered.len())
 }
 
-/// Starts clients that only read. They show whether reads go on while a broker with so many bytes comes and goes.
+/// Starts clients that only read. They show whether reads go on while a broker with this many bytes comes and goes.
 pub(crate) fn start_readers(clients: &ClientSettings, number: u64, bytes: u64) -> Workers {
     let mut readers = Workers::default();
     let count = if bytes >= READS_JUDGED_FROM_BYTES { READERS } else { 0 };

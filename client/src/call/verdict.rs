@@ -16,7 +16,7 @@ const DEFAULT_RETRY_AFTER: Duration = Duration::from_millis(200);
 const UNANSWERED: &str = "It cannot be answered now";
 /// The detail of a 404 for a path that a replica does not know.
 const OUTDATED: &str = "this replica runs a release without this call, and must be upgraded";
-/// So much is kept of the text of an error without problem details.
+/// This much is kept of the text of an error without problem details.
 const MAX_EXCERPT_CHARS: usize = 256;
 
 /// What follows from an attempt.

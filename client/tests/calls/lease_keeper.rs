@@ -35,7 +35,7 @@ fn keeper_after(
     LeaseKeeper::start_on(Arc::new(former), client, broker(), registration, options)
 }
 
-/// A cluster of so many replicas, and a keeper whose registration it has acknowledged.
+/// A cluster of this many replicas, and a keeper whose registration it has acknowledged.
 async fn registered(replicas: usize) -> (FakeCluster, LeaseKeeper) {
     let fake = FakeCluster::new(replicas);
     let keeper = keeper(&fake);

@@ -12,7 +12,7 @@ use signpost_client::BrokerIdentity;
 use signpost_client::types::Registration;
 use signpost_testkit::name_cluster::FakeCluster;
 
-/// A cluster of so many replicas in which broker `a` has topic `t`.
+/// A cluster of this many replicas in which broker `a` has topic `t`.
 fn cluster_with_route(replicas: usize) -> FakeCluster {
     let fake = FakeCluster::new(replicas);
     fake.put_route("t", &[("a", "h:1")]);

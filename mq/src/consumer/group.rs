@@ -20,7 +20,7 @@ use crate::error::Error;
 
 /// After this long a worker lets other tasks have its thread. A handler may never wait, and pulls and locks must go on.
 const TIME_SLICE: Duration = Duration::from_millis(1);
-/// After a message that took longer than that, so many are expected to take long too.
+/// After a message that took longer than that, this many are expected to take long too.
 const SLOW_MESSAGES: u32 = 32;
 
 /// A member of a consumer group: see [`Client::consumer`](crate::Client::consumer). It outlasts failures of brokers and

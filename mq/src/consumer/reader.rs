@@ -24,7 +24,7 @@ const LOCK_RENEWAL: Duration = Duration::from_secs(10);
 /// Progress is stored this often even if it has not changed. A former holder of the queue may have overwritten it, and a
 /// stock broker that is killed forgets its last seconds.
 const STORE_AGAIN: Duration = Duration::from_secs(10);
-/// A warning names the message that has held up a full buffer for so long.
+/// A warning names the message that has held up a full buffer for this long.
 const STUCK_AFTER: Duration = Duration::from_secs(60);
 /// The pause after a failure doubles between these two.
 const PAUSE_MIN: Duration = Duration::from_millis(50);

@@ -10,7 +10,7 @@ use super::credential::AccessRole;
 use super::table::AccessTable;
 use crate::routes::command::{BrokerKey, BrokerName, ClusterName};
 
-/// A refusal shows at most so many characters of a broker's or cluster's name. Valid names are not longer.
+/// A refusal shows at most this many characters of a broker's or cluster's name. Valid names are not longer.
 const SHOWN_CHARS_MAX: usize = 255;
 
 /// The rights that a call needs.

@@ -104,7 +104,7 @@ impl NameService {
         }
     }
 
-    /// Finds out whether anybody listens at these addresses. Some replica has seen the broker's connection come from there.
+    /// Finds out whether anybody listens at these addresses. The leader names only addresses that may be dialled.
     pub(crate) async fn dial_all(&self, sockets: &[SocketAddr]) -> Vec<Dialled> {
         let dials: Vec<_> = sockets.iter().map(|socket| self.liveness.dial(*socket)).collect();
         stream::iter(dials).buffered(DIALS_AT_ONCE).collect().await

@@ -14,11 +14,11 @@ use crate::routes::group::Progress;
 /// How many brokers are remembered, in all and of one name. Further ones are not heard.
 const BROKERS_MAX: usize = 50_000;
 const OF_NAME_MAX: usize = 128;
-/// For so long a broker counts as stopping after it has unregistered. A stock broker sends heartbeats for 5 s more.
+/// How long a broker counts as stopping after it has unregistered. A stock broker sends heartbeats for 5 s more.
 const STOPPING_FOR: Duration = Duration::from_secs(30);
-/// A broker that is not a member is forgotten when it has been silent for so long. No time-out is longer.
+/// A broker that is not a member is forgotten when it has been silent for this long. No time-out is longer.
 const KEPT_FOR: Duration = Duration::from_secs(600);
-/// For so long the finding that an address may be dialled holds for later heartbeats.
+/// How long the finding that an address may be dialled holds for later heartbeats.
 const CHECK_HOLDS_FOR: Duration = Duration::from_secs(30);
 
 /// What a broker says in a heartbeat.
@@ -27,7 +27,7 @@ pub(crate) struct Beat {
     pub(crate) cluster: ClusterName,
     pub(crate) id: u64,
     pub(crate) address: String,
-    /// After so long without a heartbeat it wants to count as dead.
+    /// The broker counts as dead after this time without a heartbeat.
     pub(crate) timeout: Duration,
     /// `None` means that it has only just started, and has not said yet.
     pub(crate) progress: Option<Progress>,
@@ -52,9 +52,9 @@ pub(crate) struct RepeatedBeat<'r> {
 /// Why a repeated heartbeat is allowed.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Permission {
-    /// It was just judged, or the cluster is open. With an index: its connection alone proves this, in the tables of that index.
+    /// Access was just checked, or is open. `Some(index)` means that the connection needs no new check at that log index.
     Judged(Option<Index>),
-    /// Only if its connection was found to prove this in the tables of this index.
+    /// It is allowed only if its connection has passed the access check at this log index.
     AsBefore(Index),
 }
 
@@ -67,7 +67,7 @@ impl Beat {
     /// RocketMQ's default.
     pub(crate) const TIMEOUT: Duration = Duration::from_secs(10);
 
-    /// The time-out of a broker that asks for so many milliseconds.
+    /// The time-out of a broker that asks for this many milliseconds.
     pub(crate) fn timeout_of(asked_ms: Option<i64>) -> Duration {
         let asked = asked_ms.and_then(|ms| u64::try_from(ms).ok()).filter(|ms| *ms > 0);
         asked.map_or(Self::TIMEOUT, Duration::from_millis).min(KEPT_FOR)
@@ -150,7 +150,7 @@ type Fingerprint = u64;
 /// The last heartbeats.
 #[derive(Debug, Default)]
 pub(super) struct Heartbeats {
-    /// Each heartbeat looks here with cold caches, where each text that is compared costs as much as the search.
+    /// The key is a hash, because comparing strings would add CPU cache misses to each heartbeat.
     entries: HashMap<Fingerprint, Entry>,
     by_name: HashMap<BrokerName, Vec<Fingerprint>>,
     by_connection: BTreeMap<u64, BTreeSet<Fingerprint>>,
@@ -203,8 +203,8 @@ impl Heartbeats {
         self.entries.insert(broker, entry);
     }
 
-    /// Notes a heartbeat if this connection has lately brought one of the same broker, which may be dialled. Returns
-    /// whether it has.
+    /// Records a heartbeat if its broker was recently checked on this connection, may be dialled, and has permission.
+    /// Returns whether it was recorded.
     pub(super) fn hear_again(
         &mut self,
         connection: u64,

@@ -42,7 +42,7 @@ impl GroupEvidence {
         };
         let of_master = longest(master)?;
         let grown = group.members.keys().filter_map(|id| {
-            // A slave will cut whatever the master does not have. In an older epoch, nobody knows where until it is in sync.
+            // A slave will cut whatever the master does not have. A log of another epoch counts only if the slave is in sync.
             let is_in_sync = group.in_sync.contains(id);
             let mut log = longest(*id).filter(|log| is_in_sync || log.epoch == of_master.epoch)?;
             log.max_offset = log.max_offset.min(of_master.max_offset);

@@ -1,11 +1,6 @@
 //! The name cluster as RocketMQ's *controller*: when the master of a broker group dies, it elects a slave that has all
 //! messages (docs/GROUPS.md). The groups are rows of the tables, with rules of their own (`routes/group.rs`).
-//!
-//! ```text
-//! 904 ──► heartbeats of each replica ──► the leader gathers evidence ──► plan ──► log ──► 1008 to the brokers
-//!                                              ▲                                    └───► the old master leaves the routes
-//! a call of a broker or an operator ───────────┘
-//! ```
+//! ARCHITECTURE.md follows an election through these files.
 //!
 //! | file | holds |
 //! | --- | --- |
@@ -17,7 +12,7 @@
 //! | `plan` | the next change of a group, by the evidence (pure) |
 //! | `calls` | what brokers and operators ask for |
 //! | `worker` | the leader watches all groups |
-//! | `notices` | tells brokers their new roles; a master that stops is told before its stop goes on |
+//! | `notices` | tells brokers their new roles; a stopping master is told before its unregistration is answered |
 //! | `roles` | the roles for embedded brokers, whose heartbeats wait for a change |
 //! | `troubles` | alarms about groups, and what the explanation of a topic says of a dead master |
 
@@ -106,7 +101,7 @@ impl Controller {
         }
     }
 
-    /// For how long this replica has run. While it was frozen it could not hear anybody, so that time does not count.
+    /// How long this replica has run. A pause counts as at most [`GAP_MAX`], because no heartbeat is read during it.
     fn now(&self) -> Duration {
         let mut clock = self.clock.lock();
         let now = Instant::now();
@@ -157,7 +152,7 @@ impl Controller {
 }
 
 impl NameService {
-    /// What is known of a member at this address that has sent any request. The request has come from `origin`.
+    /// Builds a heartbeat with default values for a member whose request has come from `origin`.
     pub(crate) fn beat_of(&self, key: &BrokerKey, address: String, origin: Option<IpAddr>) -> Beat {
         let is_callable = host_of(&address).is_some_and(|host| {
             (origin == Some(host) || self.liveness.may_dial(key, host)) && self.is_one_host(host)

@@ -27,7 +27,7 @@ use crate::routes::command::{BrokerKey, BrokerName};
 use crate::routes::group::Group;
 use crate::service::NameService;
 
-/// Slaves are told so much later than the master. One that connects before the master has taken its role is turned away,
+/// Slaves are told this much later than the master. One that connects before the master has taken its role is turned away,
 /// and comes back only after 5 s.
 const PAUSE: Duration = Duration::from_secs(1);
 /// How often brokers are told of one election.
@@ -91,7 +91,7 @@ impl Notices {
         let former = former.and_then(|id| to_tell(id, Heard::is_running));
         let ids = group.members.keys().filter(|id| !is_first || group.master() == Some(**id));
         let others: Vec<String> = ids.filter_map(|id| to_tell(*id, Heard::is_alive)).collect();
-        // The pause of the slaves begins when the master is told, at the latest.
+        // The slaves' delay counts from the latest time at which the new master is told.
         let at = Instant::now() + if former.is_some() { ROLE_WITHIN } else { Duration::ZERO };
         self.0.insert(name.clone(), Told { master_epoch, rounds: rounds + 1, at });
         if former.is_none() && others.is_empty() {

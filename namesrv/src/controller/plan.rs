@@ -7,7 +7,7 @@ use super::evidence::GroupEvidence;
 use super::heartbeats::{Heard, length};
 use crate::routes::group::{ADOPTED_EPOCH_MAX, ElectionCause, Group, GroupChange, Mastership};
 
-/// A preferred member takes over when it has been connected for so long, so that one that keeps crashing does not.
+/// How long a preferred member must be connected before it takes over. This excludes a member that keeps crashing.
 const PREFERRED_AFTER: Duration = Duration::from_secs(10);
 
 /// What is to be done with a group, if anything. `registered_epoch` is the highest master epoch in the registrations of its
@@ -45,8 +45,8 @@ pub(super) fn may_join(group: &Group, evidence: &GroupEvidence, id: u64) -> bool
         || evidence.heard.iter().any(|of| of.beat.id == id && of.beat.progress.is_some())
 }
 
-/// Whether this broker at the awaited address may lack the master's store, as when a volume is not mounted. It has brought
-/// no id along, and its log is unknown, shorter than another one, or empty although the group has had a controller.
+/// Whether this broker at the awaited address may lack the master's store, as when a volume is not mounted. It got its
+/// id from here, and its log is unknown, shorter than another one, or empty although the group has had a controller.
 fn may_lack_store(group: &Group, evidence: &GroupEvidence, id: u64) -> bool {
     let bytes = |of: &Heard| length(of.beat.progress);
     let least =
@@ -85,7 +85,7 @@ fn next_master(
     };
     match (evidence.master_end(group), successor(group, evidence)) {
         (Some(cause), Some(successor)) => Some((successor, cause)),
-        // Under its old epoch it would note another beginning of that epoch, and slaves could not follow it.
+        // A restarted master needs a new epoch, or it would record a second start offset for the old one.
         (Some(cause @ ElectionCause::Restarted), None) => {
             // A stock broker reports its log only later. It is elected now, and told when its log has been checked.
             let is_reported = evidence.reported_log(group, master).is_some();
@@ -103,7 +103,7 @@ fn next_master(
     }
 }
 
-/// The best member to replace the master: the one with the longest log, then the preferred one, then by priority.
+/// The best member to replace the master: the one with the latest log, then the preferred one, then by priority.
 pub(super) fn successor(group: &Group, evidence: &GroupEvidence) -> Option<u64> {
     let rank = |(id, heard): &(u64, &Heard)| {
         (heard.beat.progress, Some(*id) == group.preferred, Reverse((heard.beat.priority, *id)))

@@ -24,7 +24,7 @@ const CALM_INTERVAL: Duration = Duration::from_secs(2);
 /// A look at a thousand groups costs as much as several hundred of their heartbeats. So while all groups are well, looks are
 /// skipped until the tables or the heartbeats' revision change, a master may count as silent, or this time has passed.
 const SKIPPED_FOR_MAX: Duration = Duration::from_secs(10);
-/// After news the pause begins so short and doubles: the other replicas see the same a moment later.
+/// The first pause after a wake-up; it then doubles. It is short because other replicas see the event a moment later.
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
 /// The pause between two sweeps of the heartbeats.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
@@ -98,7 +98,7 @@ impl NameService {
         let mut troubles = Troubles::default();
         while status.wait_for(|status| status.role == Role::Leader).await.is_ok() {
             // A new leader may not have applied the last entries of the former one yet. By its tables, the slave with the
-            // longest log might not be in sync.
+            // latest log might not be in sync.
             let Ok(round) = self.rounds.confirm_without_limit(Instant::now() + DEADLINE).await
             else {
                 sleep(FIRST_PAUSE).await;
@@ -133,7 +133,7 @@ impl NameService {
         }
     }
 
-    /// Returns for how long no master can count as silent. Whatever else ends a master is news, which wakes the worker.
+    /// Checks all groups. Returns the time until a master can time out, or zero if a group needs another check.
     async fn look_at_groups(
         self: &Arc<Self>,
         notices: &mut Notices,
@@ -159,8 +159,8 @@ impl NameService {
         calm_for
     }
 
-    /// The time until the master of a group counts as silent, if it sends no more heartbeats. `None` means that what
-    /// this replica has heard leaves a doubt already that all is well with the group.
+    /// The time until the master of a group counts as silent, if it sends no more heartbeats. `None` means that the
+    /// heartbeats at this replica suggest a failure, or that the group needs a change.
     fn calm_for(&self, name: &str, group: &Group) -> Option<Duration> {
         let now = self.controller.now();
         let evidence = GroupEvidence::new(group, self.controller.heartbeats.lock().of(name, now));
@@ -174,7 +174,7 @@ impl NameService {
     async fn reconcile_watched(&self, mut state: GroupState) -> GroupState {
         if self.next_group_change(&state.name, &state.group, &state.evidence, None).is_some() {
             let (name, deadline) = (state.name.clone(), Instant::now() + DEADLINE);
-            // The tables refuse an election if the group has changed since the evidence was gathered.
+            // The tables refuse the election if the master epoch has changed, or the member has left the in-sync set.
             let reconciled = match self.controller.locks.lock(&name, deadline).await {
                 Ok(_guard) => self.reconcile_group(&mut state, None, deadline).await,
                 Err(error) => Err(error),

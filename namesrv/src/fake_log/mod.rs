@@ -91,7 +91,7 @@ pub struct FakeLog {
     state: Mutex<State>,
     status: watch::Sender<Status>,
     changed: Notify,
-    /// With so many held proposals, further ones with a deadline are refused, as by the real log.
+    /// With this many held proposals, further ones with a deadline are refused, as by the real log.
     proposals_max: usize,
 }
 

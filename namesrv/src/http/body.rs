@@ -221,7 +221,7 @@ mod tests {
         Ok(body.json::<PutKv>(locate).await.map_err(|error| error.problem().status)?.1)
     }
 
-    /// A body that announces or does not announce its size, and sends so much of it.
+    /// A body that announces or does not announce its size, and sends this much of it.
     async fn upload(budget: &ConcurrencyLimit, declared: Option<u64>, sent: usize) -> Uploaded {
         let filled = format!(r#"{{"value":"{}"}}"#, "v".repeat(sent.saturating_sub(12)));
         let chunks = filled.as_bytes().chunks(16 * 1024).map(Bytes::copy_from_slice);

@@ -84,7 +84,7 @@ fn entry(state: &GroupState) -> types::GroupEntry {
     }
 }
 
-/// A heartbeat waits for a change no longer than this, and than a fifth of its time-out.
+/// A heartbeat waits for a change for at most this time, or a fifth of its time-out if that is less.
 const WAIT_MAX: Duration = Duration::from_secs(1);
 
 type MemberRequest = CallerRequest<BrokerPath>;

@@ -18,7 +18,7 @@ use tokio::time::{Instant, Sleep, sleep};
 
 use super::problem::HttpError;
 
-/// After an error, bytes that the peer still sends are read and ignored for so long. If a connection is closed with unread
+/// After an error, bytes that the peer still sends are read and ignored for this long. If a connection is closed with unread
 /// bytes, it is reset, and the answer may be lost.
 const LINGER: Duration = Duration::from_secs(1);
 /// How long an answer may wait while the peer reads nothing.

@@ -13,7 +13,7 @@ use super::request::ApiRequest;
 use crate::errors::{ServiceError, Unavailable};
 use crate::log::{Status, removed};
 
-/// A replica that has not caught up since its start is not ready for so long, if no leader is known. Then it serves
+/// A replica that has not caught up since its start is not ready for this long, if no leader is known. Then it serves
 /// what it has.
 const LEADERLESS_WAIT: Duration = Duration::from_secs(10);
 

@@ -235,7 +235,7 @@ impl Lessor {
                 self.counters.long_gaps.fetch_add(1, Ordering::Relaxed);
                 tracing::warn!(
                     extended,
-                    "no quorum confirmed this leader for a while: each lease whose ttl is under four times this gap restarts"
+                    "no quorum confirmed this leader for a while: leases that may have missed heartbeats get their full ttl again"
                 );
             }
         }

@@ -1,4 +1,4 @@
-//! Renewals by stock brokers, which repeat their whole registration to every replica every 30 s.
+//! Renewals by stock brokers: repeated registrations (103), heartbeats (904) and queries of the data version (322).
 
 use tokio::time::Instant;
 
@@ -8,7 +8,7 @@ use crate::errors::ServiceError;
 use crate::log::Round;
 
 impl Lessor {
-    /// Renews the leases of stock brokers that have repeated their registrations. One round confirms all repeats. The
+    /// Renews the leases of stock brokers. One round confirms all of these renewals. The
     /// answers are in the order of the renewals. They say which registrations must be compared anew.
     ///
     /// # Errors

@@ -19,7 +19,7 @@ use crate::routes::command::{Claim, Register, RouteCommand, RouteOutcome};
 const TTL: Duration = Duration::from_secs(120);
 /// Between two scans, whatever the setting allows.
 const SCAN: Duration = Duration::from_millis(800);
-/// A silent broker is gone so long after its ttl, with a second to spare.
+/// A silent broker is gone this long after its ttl, with a second to spare.
 const SOON: Duration = Duration::from_secs(3);
 
 impl Scene {

@@ -176,7 +176,7 @@ impl Reads {
         self.published.applied()
     }
 
-    /// The published tables as they are, for questions about this replica itself. Unlike [`Reads::view`], this also
+    /// The published tables as they are, so they may be stale. Unlike [`Reads::view`], this also
     /// works on a replica that was removed or has no data yet.
     pub fn view_unchecked(&self) -> Arc<View> {
         self.published.load()

@@ -31,7 +31,7 @@ impl NameService {
     /// last renewed over an earlier connection to the same replica.
     ///
     /// If `former` is still the live epoch, the broker has restarted or reconnected, so it gets a new epoch. Otherwise
-    /// the registration keeps the live epoch. A stock broker has connections to several replicas. If every new
+    /// `former` has no effect. A stock broker has connections to several replicas. If every new
     /// connection began a new epoch, these connections would keep superseding each other.
     ///
     /// [`Topics::without_deleted`](crate::topics::Topics::without_deleted) explains `can_receive_deletions`.

@@ -179,7 +179,7 @@ pub enum DrainChange {
     Begin { for_ms: u64, reason: String },
     /// End its drain.
     End,
-    /// So much is left of the drain that was last counted at this index. With 0 it ends.
+    /// This much is left of the drain that was last counted at this index. With 0 it ends.
     Count { counted: Index, left_ms: u64 },
 }
 
@@ -264,7 +264,7 @@ pub enum RouteOutcome {
     Unregistered { removed: bool },
     /// The lease has ended.
     Expired,
-    /// So many rows have changed.
+    /// This many rows have changed.
     Written { changed: u32 },
     /// Nothing was changed.
     Refused(Refusal),

@@ -32,7 +32,7 @@ pub(crate) const ADOPTED_EPOCH_MAX: i32 = 1_000_000;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Group {
     pub cluster: ClusterName,
-    /// By controller id.
+    /// The key is the member id.
     pub members: BTreeMap<u64, GroupMember>,
     /// No id is given twice.
     pub next_id: u64,
@@ -113,12 +113,12 @@ pub enum ElectionCause {
 /// A change of a group. The log stores it: variants are only ever appended.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum GroupChange {
-    /// A new broker claims an id. `check_code` is its address, `;` and a time.
+    /// A new broker claims an id. `check_code` is its address, `;` and a time or its store's id.
     ClaimId { id: u64, check_code: String },
     /// A broker is at this address. An unknown id was given by another controller.
     Join { id: u64, address: String },
-    /// Brokers know this master epoch, which is above the group's: the group is out of date. Or it is the group's, and its
-    /// unknown master has registered.
+    /// Brokers know this master epoch, which is above the group's: the group is out of date. With the group's own epoch,
+    /// it means that the master was unknown and has now registered.
     Adopt { master_epoch: i32 },
     /// `former_epoch` is the master epoch that the evidence for `cause` belongs to.
     Elect { id: u64, former_epoch: i32, cause: ElectionCause },

@@ -1,5 +1,5 @@
 //! Broker groups in the tables, and what they mean for routes. One log index orders both: from an election on, no route
-//! names the former master.
+//! names the former master as the master.
 //!
 //! A group outlives the registrations of its brokers. Expiry removes routes, and never a member.
 

@@ -29,12 +29,12 @@ impl Pace {
         Self { rows: 0, rows_per_step, early: None }
     }
 
-    /// Gives `show` early tables of each command that takes several steps.
+    /// Gives `show` early tables of each command with more than `rows_per_step` topics.
     pub fn with_early_tables(self, show: impl Fn(EarlyTables) + Send + Sync + 'static) -> Self {
         Self { early: Some(Box::new(show)), ..self }
     }
 
-    /// Returns the function that publishes early tables, if a command with this many topics takes several steps.
+    /// Returns the function that publishes early tables, if a command with this many topics gets them.
     pub(super) fn early_publisher(&self, topics: usize) -> Option<&ShowEarly> {
         self.early.as_ref().filter(|_| topics > self.rows_per_step)
     }

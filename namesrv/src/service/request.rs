@@ -92,7 +92,7 @@ pub(crate) enum Request {
     SupportedVersion,
     /// Asks for what a replica alone knows of access control. `forget`: it forgets the calls that it answers.
     ReplicaAccess { forget: bool },
-    /// Drains a broker name for so many milliseconds and for this reason, or ends its drain.
+    /// Drains a broker name for this many milliseconds and for this reason, or ends its drain.
     SetDrain { broker: BrokerName, begin: Option<(u64, String)>, force: bool },
     /// Reports that replicas may connect to this broker at this host, which is the host of its registered address. It
     /// is sent if the broker has called the asking replica from that host, if a connection to any replica has shown

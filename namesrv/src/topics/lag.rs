@@ -29,7 +29,7 @@ const KEPT_FOR: Duration = Duration::from_secs(5);
 const PATIENCE: Duration = Duration::from_secs(2);
 /// No larger answer is read. This is enough for about 40,000 queues.
 const BODY_BYTES_MAX: usize = 8 << 20;
-/// So much is kept of a name or a remark.
+/// This much is kept of a name or a remark.
 const TEXT_CHARS_MAX: usize = 512;
 
 /// A group in a topic, on one broker.

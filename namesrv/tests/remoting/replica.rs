@@ -26,7 +26,7 @@ use tokio::time::timeout;
 use tokio_util::codec::Framed;
 use tokio_util::sync::CancellationToken;
 
-/// Nothing here takes so long.
+/// Nothing here takes this long.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(20);
 
 /// RocketMQ's version 4.9.8: the first that is answered in standard JSON is 4.9.4.

@@ -19,7 +19,7 @@ use super::{Disk, DiskFuture, KeyRange, Row, Table, check_mark, check_value};
 #[derive(Debug, Clone)]
 enum Step {
     Write(Write),
-    /// The first so many writes are durable.
+    /// How many of the first writes are durable.
     Synced(u64),
     Mark(Vec<u8>),
     MarkSynced,

@@ -50,7 +50,7 @@ mod tests {
     use super::*;
     use crate::types::{Entry, EntryPayload, Payload, Vote, log_id};
 
-    /// What is sent, and at which millisecond, if appends with so many entries come after these pauses.
+    /// What is sent, and at which millisecond, if appends with this many entries come after these pauses.
     async fn sent(coming: &'static [(u64, u64)], is_batch_waiting: bool) -> Vec<(u128, usize)> {
         let entry = |index| Entry {
             log_id: log_id(1, index),

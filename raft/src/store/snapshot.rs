@@ -373,7 +373,7 @@ impl Sections {
         Ok(Some(self.pending.split_to(length).to_vec()))
     }
 
-    /// Reads chunks until so many bytes are pending.
+    /// Reads chunks until this many bytes are pending.
     fn fill(&mut self, bytes: usize) -> io::Result<()> {
         while self.pending.len() < bytes {
             if self.read.count == self.data.header().chunks {

@@ -101,7 +101,7 @@ mod tests {
         u64::try_from(row).expect("few").to_be_bytes().to_vec()
     }
 
-    /// A disk with so many rows in the log, and as many chunks.
+    /// A disk with this many rows in the log, and as many chunks.
     fn filled(rows: usize) -> Arc<dyn Disk> {
         let disk = SimulatedDisk::new(1);
         for (row, table) in itertools::iproduct!(0..rows, [Table::Log, Table::Chunk]) {

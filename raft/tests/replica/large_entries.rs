@@ -10,7 +10,7 @@ use crate::cluster::{Cluster, leader, soon, until};
 use crate::machine::LONG;
 
 const ENTRY_BYTES: usize = 16 << 20;
-/// For so long the replicas take silence for the sync of such an entry.
+/// How long the replicas take silence for the sync of such an entry.
 const ENTRY_TIME: Duration = Duration::from_millis(4_500);
 
 fn block_disks(cluster: &Cluster, blocks: bool) {

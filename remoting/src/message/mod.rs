@@ -279,7 +279,7 @@ impl<'a> Fields<'a> {
         self.0.split_off(..bytes).ok_or(MessageError::Field(what))
     }
 
-    /// Takes a length of `bytes` bytes, and then the part that is so long. `what` names both in errors.
+    /// Takes a length of `bytes` bytes, and then the part that is this long. `what` names both in errors.
     fn counted(&mut self, bytes: usize, what: [&'static str; 2]) -> Result<&'a [u8], MessageError> {
         let length = self.take(bytes, what[0])?.get_uint(bytes);
         self.take(length as usize, what[1])

@@ -17,7 +17,7 @@ fn with_origin(connection: &Connection, _request: RemotingCommand) -> Reply {
     Reply::Now(RemotingCommand::response(0).with_body(connection.origin().to_string()))
 }
 
-/// A binary header for a connection from 10.1.1.1:40000, with so much behind its addresses.
+/// A binary header for a connection from 10.1.1.1:40000, with this much behind its addresses.
 fn binary(more: usize) -> Vec<u8> {
     let length = u16::try_from(12 + more).unwrap().to_be_bytes();
     let addresses = [10, 1, 1, 1, 10, 1, 1, 2, 0x9C, 0x40, 0x26, 0x94];

@@ -1,5 +1,5 @@
 //! The most that stock brokers, clients and name servers send, in the forms that they send it in:
-//! many entries, and names as short as so many distinct ones can be.
+//! many entries, and names as short as this many distinct ones can be.
 
 use signpost_remoting::body::consumers::{ConsumerIds, LockBatch};
 use signpost_remoting::body::heartbeat::{ConsumerData, Heartbeat, ProducerData, Subscription};

@@ -10,7 +10,7 @@ enum Behaviour {
     Takes,
     /// Holds up whoever writes.
     Blocks,
-    /// Takes so many bytes more, then has no room.
+    /// Takes this many bytes more, then has no room.
     Full(usize),
     /// Is no file that blocks, and has no room just now.
     NotNow,

@@ -52,13 +52,13 @@ pub fn writes_before(number: u64) -> u64 {
     (1..=number).map(|number| 1 + number * 7 % 12).sum()
 }
 
-/// Where to cut so many times, all over a record with so many acknowledgements: after which of them.
+/// Where to cut this many times, all over a record with this many acknowledgements: after which of them.
 pub fn all_over(acknowledgements: u64, cuts: u64) -> impl Iterator<Item = u64> {
     (0..cuts).map(move |cut| 1 + cut * (acknowledgements - 2) / (cuts - 1))
 }
 
 /// Runs the watched process with this variable set, and cuts its power once for each number in
-/// `acknowledgements`: after so many, and before the next one. Returns what `check` says against the
+/// `acknowledgements`: after this many, and before the next one. Returns what `check` says against the
 /// copies of the data directory that the cuts leave.
 pub fn failures(
     (variable, value): (&str, &str),

@@ -50,7 +50,7 @@ impl Replay {
         Replay { data: data.to_owned(), acknowledged: acknowledged.to_owned(), ..Replay::default() }
     }
 
-    /// Replays events until so many acknowledgements were given, and as many events more as `random`
+    /// Replays events until this many acknowledgements were given, and as many events more as `random`
     /// says, up to the next acknowledgement.
     pub(super) fn run(&mut self, events: &[Event], acknowledgements: u64, random: &mut Random) {
         // For each thread, its call and the event at which it was made.

@@ -38,7 +38,7 @@ use crate::support::stock::{Version, start_cluster};
 const REQUESTS: u64 = 6_000;
 /// Requests of each code, at least.
 const EACH: u64 = 100;
-/// After so many steps everything is looked at.
+/// After this many steps everything is looked at.
 const LOOK_INTERVAL: u64 = 100;
 
 /// Requests that make no sense, of any code.

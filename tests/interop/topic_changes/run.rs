@@ -25,7 +25,7 @@ const ROUND: u64 = 40;
 const CALM: u64 = 15;
 /// Within this all must agree once everything is whole again.
 const AGREED_WITHIN: Duration = Duration::from_secs(20);
-/// How long a call may take while there is trouble: a frozen broker costs each caller so much.
+/// How long a call may take while there is trouble: a frozen broker costs each caller this much.
 const TROUBLED_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a broker lives without a heartbeat.
 const LEASE: Duration = Duration::from_secs(2);

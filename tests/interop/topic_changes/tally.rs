@@ -36,7 +36,7 @@ impl Tally {
         self.slowest_agreement = self.slowest_agreement.max(took);
     }
 
-    /// Prints the counts. It panics if there was too little of something for so many steps.
+    /// Prints the counts. It panics if there was too little of something for this many steps.
     pub(crate) fn assert_enough(&self) {
         eprintln!("{self:#?}");
         let at_least = |what: &str, least| {

@@ -12,7 +12,7 @@ use signpost_raft::machine::NodeId;
 use super::Targets;
 use crate::world::USUAL_RATE;
 
-/// The quickest is so much too quick.
+/// The quickest is this much too quick.
 pub(crate) const QUICK_PERCENT: u32 = 10;
 const RATES: [u64; 4] = [900, 990, 1_010, 1_100];
 

@@ -12,7 +12,7 @@ use super::Targets;
 use crate::world::Death;
 use crate::{logs, operator};
 
-/// So many of a hundred runs have one.
+/// This percentage of runs have one.
 const RUNS_PERCENT: u64 = 50;
 
 /// When it begins.

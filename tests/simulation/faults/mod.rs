@@ -80,7 +80,7 @@ impl Targets {
         self.world.spawn(CLIENTS_HOST, work)
     }
 
-    /// The leader in so many of a hundred cases, if there is one. Otherwise any member.
+    /// The leader in this percentage of cases, if there is one. Otherwise any member.
     fn victim(&self, random: &mut Random, leader_percent: u64) -> NodeId {
         let leader = self.cluster.leader().map(|(_, leader)| leader);
         let any = *random.pick(&self.cluster.present());

@@ -14,7 +14,7 @@ use super::NAME;
 
 pub(super) const MEMBERS: usize = 3;
 
-/// After so many of its steps without a slave, a master asks for an in-sync set without it.
+/// After this many of its steps without a slave, a master asks for an in-sync set without it.
 const MISSED_MAX: u64 = 15;
 
 /// The master epoch in which a message was written, and its place in the log. With one master in each epoch, that is

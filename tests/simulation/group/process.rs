@@ -150,7 +150,7 @@ impl MemberProcess {
         RemotingConnection::new(&self.shared.settings, remoting_address(replica))
     }
 
-    /// Waits so long, and then for as long as this member is frozen.
+    /// Waits this long, and then for as long as this member is frozen.
     async fn pause(&self, time: Duration) {
         sleep(time).await;
         while self.logs.lock().members[self.number].is_frozen {

@@ -40,7 +40,7 @@ pub(crate) type Latency = (u64, u64);
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Link {
     pub(crate) latency_us: Latency,
-    /// So many of a hundred segments are lost, and sent again.
+    /// This percentage of segments are lost, and sent again.
     pub(crate) loss_percent: u64,
     pub(crate) cut: bool,
     /// Whoever dials over it is refused.

@@ -40,7 +40,7 @@ pub(crate) fn all() {
     }
 }
 
-/// Lets so many milliseconds pass. Returns what was noted since the last look.
+/// Lets this many milliseconds pass. Returns what was noted since the last look.
 fn run(world: &mut World, ms: u64, seen: &Seen) -> Vec<(String, u64)> {
     for _ in 0..ms {
         assert_eq!(world.step(), [], "programs have ended");

@@ -86,7 +86,7 @@ impl Members {
         task.await.expect("no panic").expect("its progress is stored");
     }
 
-    /// Waits until the members read so many queues of the topic, each once, and in fair shares.
+    /// Waits until the members read this many queues of the topic, each once, and in fair shares.
     pub(crate) async fn share(&self, queues: usize) {
         until_within(PATIENCE * 2, "the members share the queues", || async {
             let of = |member: &RunningConsumer| -> Vec<_> {

@@ -32,7 +32,7 @@ pub(crate) fn producer(mq: &Client) -> Producer {
     mq.producer_with(config).expect("a producer")
 }
 
-/// Creates a topic, and waits until it is routed on so many brokers.
+/// Creates a topic, and waits until it is routed on this many brokers.
 pub(crate) async fn create(mq: &Client, topic: &str, queues: u32, brokers: usize) {
     until("the topic is created and routed", || async {
         mq.create_topic(topic, queues).await.map_err(|error| error.to_string())?;

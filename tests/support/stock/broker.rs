@@ -92,7 +92,7 @@ impl Broker {
         self.process.take().expect("it runs").kill();
     }
 
-    /// Creates a topic with so many queues, as `mqadmin updateTopic -b` does.
+    /// Creates a topic with this many queues, as `mqadmin updateTopic -b` does.
     pub(crate) async fn create_topic(&self, topic: &str, queues: u32) {
         let client = client();
         let create = || ask(&client, self.address, update_topic(topic, queues, queues, 6));

@@ -128,7 +128,7 @@ async fn a_handshake_that_is_cut_at_any_byte_is_an_error() {
     loop {
         let (near, from_client) = connection();
         let (to_server, arriving) = connection();
-        // Of what the client sends, only so many bytes arrive.
+        // Of what the client sends, only this many bytes arrive.
         let way = async move {
             let (client_reader, mut client_writer) = split(from_client);
             let (mut server_reader, mut server_writer) = split(to_server);

@@ -15,7 +15,7 @@ enum Step {
     Append,
     Connect(u64),
     Disconnect(u64),
-    /// A slave copies so many bytes, and reports.
+    /// A slave copies this many bytes, and reports.
     Copy(u64, u64),
     Pass(Duration),
     Ask,

@@ -31,7 +31,7 @@ fn timed<C>(call: C, operation: &Operation) -> Timed<(C, &Operation)> {
     Timed { began: operation.began, ended, call: (call, operation) }
 }
 
-/// Every KV key and every broker, each in at most so many steps. Also returns the searches that were cut short.
+/// Every KV key and every broker, each in at most this many steps. Also returns the searches that were cut short.
 pub(super) fn check(operations: &[Operation], steps_max: u64) -> (Judged, Vec<String>) {
     let (mut judged, mut cut_short) = (Judged::default(), Vec::new());
     let mut add = |name: String, found, calls: Vec<&Operation>| {

@@ -26,7 +26,7 @@ pub(crate) enum Found {
     Order,
     /// There is none. `stuck_at` is the place in the input of the first answer that the longest order cannot explain.
     NoOrder { stuck_at: usize },
-    /// So many steps were not enough.
+    /// This many steps were not enough.
     CutShort,
 }
 
@@ -38,7 +38,7 @@ struct Event {
     call: usize,
 }
 
-/// Looks for an order, in at most so many steps. The object begins in its default state. `step` returns its state after
+/// Looks for an order, in at most this many steps. The object begins in its default state. `step` returns its state after
 /// a call, or `None` when it would not have answered so.
 pub(crate) fn search<S: Clone + Default + Eq + Hash, C>(
     calls: &[Timed<C>],

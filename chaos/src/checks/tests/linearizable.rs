@@ -8,7 +8,7 @@ use crate::checks::linearizable::{STEPS_MAX, check};
 use crate::history::{Operation, ReadTarget};
 use crate::random::Random;
 
-/// Asserts that each history has so many violations, and that no search is cut short.
+/// Asserts that each history has this many violations, and that no search is cut short.
 #[track_caller]
 fn assert_each_has(violations: usize, histories: &[Vec<Operation>]) {
     for history in histories {

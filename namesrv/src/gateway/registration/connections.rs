@@ -45,7 +45,7 @@ pub(super) struct BrokerRequests {
     pub(super) former: Option<Index>,
     /// The registrations that the leader has found unchanged.
     repeats: BTreeSet<RegistrationHash>,
-    /// The epoch and the content digest at which it has found that.
+    /// The epoch and the content digest for which `repeats` is valid.
     unchanged_at: Option<(Index, u64)>,
     /// The latest request in the queue. The next request waits for it.
     last: Option<Predecessor>,

@@ -130,7 +130,7 @@ impl Registrations {
             repeated: AtomicU64::new(0),
             compared: AtomicU64::new(0),
         });
-        // These two also serve the presences of brokers that register over HTTP.
+        // The next two tasks also handle the presence requests of brokers that register over HTTP.
         service.spawn(Arc::clone(service).report_disconnected());
         service.spawn(Arc::clone(service).follow_connections());
         service.spawn(watch::follow(Arc::clone(&registrations), service.registration_changes()));

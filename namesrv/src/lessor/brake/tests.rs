@@ -12,7 +12,7 @@ struct BrakeScene {
 }
 
 impl BrakeScene {
-    /// So many brokers that were just heard of.
+    /// This many brokers that were just heard of.
     fn of(brokers: usize) -> Self {
         let now = Instant::now();
         let mut leases = Leases::new(Duration::from_millis(300));

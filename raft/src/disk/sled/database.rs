@@ -14,7 +14,7 @@ use crate::disk::{Table, VALUE_BYTES_MAX};
 const SEGMENT_BYTES: usize = 2 * 1024 * 1024;
 const _: () = assert!(24 * (VALUE_BYTES_MAX + 256) < SEGMENT_BYTES / 4);
 
-/// So many rows go into sled between two syncs, or so many bytes of them. sled writes several times as much, because it
+/// This many rows go into sled between two syncs, or this many bytes of them. sled writes several times as much, because it
 /// copies the pages around them: see [`Sled::change_durably`].
 const STEP_ROWS: usize = 128;
 const STEP_BYTES: usize = SEGMENT_BYTES / 16;

@@ -66,7 +66,7 @@ impl Script {
         script
     }
 
-    /// Performs so many operations.
+    /// Performs this many operations.
     pub(super) async fn run(&mut self, operations: usize) -> io::Result<()> {
         for _ in 0..operations {
             self.step().await?;

@@ -99,7 +99,7 @@ pub(super) fn machine(store: &Store) -> (MachineStore, Published) {
     (MachineStore::new(cells, store.snapshots.clone(), None), published)
 }
 
-/// An entry that sets a cell, named after its index, to so many bytes.
+/// An entry that sets a cell, named after its index, to this many bytes.
 pub(super) fn entry(term: u64, index: Index, bytes: usize) -> Entry {
     let value = (0..bytes).map(|at| (at as u64 * 31 + index + term) as u8).collect();
     let command = codec::encode(&SetCell { cell: index % 100, value }).expect("small enough");

@@ -90,7 +90,7 @@ impl<'a> Rest<'a> {
         })
     }
 
-    /// A count, and so many parts, each of which is read with `read`. The table is allocated only if there are enough
+    /// A count, and this many parts, each of which is read with `read`. The table is allocated only if there are enough
     /// bytes left for them, and the allowance has their memory. `all` and `one` name them in errors.
     fn table<V>(
         &mut self,

@@ -64,7 +64,7 @@ pub(super) const HOST: &str = "192.0.2.1";
 pub(super) enum Port {
     /// Nobody listens there.
     Refuses,
-    /// Nobody listens there; its host takes so long to say it.
+    /// Nobody listens there; its host takes this long to say it.
     RefusesAfter(Duration),
     Accepts,
     /// Nothing comes back.
