@@ -37,6 +37,14 @@ pub mod requests;
 pub mod small_disk;
 pub mod wait;
 
+/// Asserts that a text, or the message of an error, contains each of these parts.
+#[track_caller]
+pub fn assert_contains(text: &impl std::fmt::Display, parts: &[&str]) {
+    for part in parts {
+        assert!(text.to_string().contains(part), "{part:?} is not in: {text}");
+    }
+}
+
 /// The bytes with these hexadecimal digits. White space between the digits is ignored.
 pub fn hex(text: &str) -> bytes::BytesMut {
     hex::decode(text.replace(char::is_whitespace, "")).expect("digits").into_iter().collect()

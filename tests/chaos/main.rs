@@ -23,9 +23,9 @@ use signpost_local::http;
 use signpost_local::plan::{ReplicaPlan, options};
 use signpost_local::ports::Ports;
 use signpost_local::process::Process;
-use signpost_testkit::harness;
 use signpost_testkit::needs::{self, Need};
 use signpost_testkit::random::number_from;
+use signpost_testkit::{assert_contains, harness};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
@@ -207,13 +207,11 @@ fn unusable_directories() -> std::io::Result<()> {
         let ended = Command::new(program()).args(line.split(' ')).current_dir(&dir).output();
         ended.map(|ended| String::from_utf8_lossy(&ended.stderr).into_owned())
     };
-    let one = said("chaos --data-dir .")?;
-    assert!(one.contains("holds an earlier run"), "{one}");
+    assert_contains(&said("chaos --data-dir .")?, &["holds an earlier run"]);
     // `logs` is a file, so each run fails at once.
     let all = said("chaos --scenario all --seed 100 --history h --data-dir logs")?;
-    for part in ["--history is ignored", "seed 100: unknown, 0 faults", "seed 101: "] {
-        assert!(all.contains(part), "{all}");
-    }
+    let parts = ["--history is ignored", "seed 100: unknown, 0 faults", "seed 101: "];
+    assert_contains(&all, &parts);
     Ok(())
 }
 

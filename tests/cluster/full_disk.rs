@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use signpost_testkit::small_disk;
 use signpost_testkit::wait::until;
+use signpost_testkit::{assert_contains, small_disk};
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 use tokio::time::Instant;
@@ -59,9 +59,7 @@ async fn a_replica_whose_disk_was_full_comes_back_with_all_that_was_acknowledged
     assert_eq!(ended.code(), Some(FAILED), "{}", process.log());
     let log = process.log();
     let last = log.lines().last().unwrap_or_default();
-    for words in ["its disk failed: File too large", "make room", "start it again"] {
-        assert!(last.contains(words), "{words}: {last}");
-    }
+    assert_contains(&last, &["its disk failed: File too large", "make room", "start it again"]);
 
     // Nor when it is started in vain, which it is until there is room.
     cluster.launch_by(full, small_disk::launcher(KIBIBYTES));

@@ -46,7 +46,7 @@ mod roles;
 mod routes;
 mod topic_changes;
 
-use signpost_testkit::needs;
+use signpost_testkit::{assert_contains, needs};
 use support::stock::Version;
 
 /// The jars are there, and our classes compile against both versions. By itself it fetches them.
@@ -56,7 +56,6 @@ async fn stock_parts_are_fetched_and_our_classes_compile() {
         return;
     }
     for version in [Version::Four, Version::Five] {
-        let class_path = version.class_path().await;
-        assert!(class_path.contains(version.number()), "{class_path}");
+        assert_contains(&version.class_path().await, &[version.number()]);
     }
 }

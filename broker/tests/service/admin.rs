@@ -2,6 +2,7 @@
 
 use signpost_local::http;
 use signpost_remoting::response;
+use signpost_testkit::assert_contains;
 
 use crate::support::{Asked, SOON, Stage, topic_fields as topic};
 
@@ -64,35 +65,32 @@ async fn queues_groups_and_progress_are_shown_as_mqadmin_reads_them() {
     assert_eq!(consumer.commit("T", "1", "2").await, 0);
     let progress = consumer.show(208, &[("consumerGroup", "g")]).await;
     let head = r#"{"brokerName":"broker-a","queueId":1,"topic":"T"}:{"brokerOffset":3,"consumerOffset":2,"lastTimestamp":"#;
-    assert!(progress.contains(head), "{progress}");
+    assert_contains(&progress, &[head]);
     let nobody = consumer.show(208, &[("consumerGroup", "other")]).await;
     assert_eq!(nobody, r#"{"consumeTps":0.0,"offsetTable":{}}"#);
 
     let connections = consumer.show(203, &[("consumerGroup", "g")]).await;
-    for part in [
+    let parts = [
         r#""clientId":"c1","language":"JAVA","version":409}"#,
         r#""consumeType":"CONSUME_PASSIVELY","messageModel":"CLUSTERING""#,
         r#""subscriptionTable":{"T":{"#,
-    ] {
-        assert!(connections.contains(part), "{connections}");
-    }
+    ];
+    assert_contains(&connections, &parts);
     let offline = consumer.call(203, &[("consumerGroup", "other")]).await;
     assert_eq!(offline.code, 206);
     assert_eq!(offline.remark.as_deref(), Some("the consumer group[other] not online"));
     assert_eq!(consumer.call(204, &[("producerGroup", "p")]).await.code, 1);
     let beat = r#"{"clientID":"p1","producerDataSet":[{"groupName":"p"}]}"#;
     assert_eq!(producer.post(34, beat).await.code, 0);
-    let producers = consumer.show(204, &[("producerGroup", "p")]).await;
-    assert!(producers.contains(r#""clientId":"p1""#), "{producers}");
+    assert_contains(&consumer.show(204, &[("producerGroup", "p")]).await, &[r#""clientId":"p1""#]);
     let who = consumer.show(300, &[("topic", "T")]).await;
     assert_eq!(who, r#"{"groupList":["g"]}"#);
 
     let changed = r#"{"groupName":"g","retryMaxTimes":3}"#;
     assert_eq!(consumer.post(200, changed).await.code, 0);
     let all = consumer.show(201, &[]).await;
-    assert!(all.contains(r#""groupName":"g""#) && all.contains(r#""retryMaxTimes":3"#), "{all}");
-    let one = consumer.show(352, &[("group", "g")]).await;
-    assert!(one.contains(r#""retryMaxTimes":3"#), "{one}");
+    assert_contains(&all, &[r#""groupName":"g""#, r#""retryMaxTimes":3"#]);
+    assert_contains(&consumer.show(352, &[("group", "g")]).await, &[r#""retryMaxTimes":3"#]);
     let delete = [("groupName", "g"), ("cleanOffset", "true")];
     assert_eq!(consumer.call(207, &delete).await.code, 0);
     assert_eq!(consumer.call(352, &[("group", "g")]).await.code, 26);

@@ -1,6 +1,7 @@
 //! What stock clients and their operators do every day, besides sending and pulling.
 
 use signpost_remoting::response;
+use signpost_testkit::assert_contains;
 
 use crate::support::{Stage, text, topic_fields};
 
@@ -17,8 +18,7 @@ async fn a_group_goes_on_from_where_it_is_set_whether_it_is_there_or_not() {
     assert_eq!(consumer.commit("T", "1", "3").await, 0);
 
     // Its consumer learns of it from its next pull; what it reports before that is not taken.
-    let answer = text(&reset(&[]).await);
-    assert!(answer.contains(r#""queueId":1,"topic":"T"}:0"#), "{answer}");
+    assert_contains(&text(&reset(&[]).await), &[r#""queueId":1,"topic":"T"}:0"#]);
     assert_eq!(consumer.commit("T", "1", "3").await, 0);
     assert_eq!(consumer.progress("T", "1").await, "0");
     let moved = consumer.pull("T", 1, 3).await;
@@ -60,8 +60,7 @@ async fn a_topic_s_attributes_are_judged_kept_and_shown() {
         |attributes| [&topic_fields("Made", "3", "6")[..], &[("attributes", attributes)]].concat();
     let compacted = operator.call(17, &topic("+cleanup.policy=COMPACTION")).await;
     assert_eq!(compacted.code, response::INVALID_PARAMETER);
-    let remark = compacted.remark.unwrap();
-    assert!(remark.contains("does not have cleanup.policy=COMPACTION"), "{remark}");
+    assert_contains(&compacted.remark.unwrap(), &["does not have cleanup.policy=COMPACTION"]);
     assert_eq!(operator.call(351, &[("topic", "Made")]).await.code, 17, "nothing was made");
     assert_eq!(operator.call(17, &topic("+message.type=FIFO")).await.code, 0);
     assert_eq!(operator.call(17, &topic("")).await.code, 0, "a change keeps what it does not name");
@@ -73,8 +72,7 @@ async fn a_topic_s_attributes_are_judged_kept_and_shown() {
     assert!(operator.show(21, &[]).await.contains(kept));
     assert_eq!(operator.call(215, &[("topic", "Made")]).await.code, 0);
     assert_eq!(operator.call(17, &topic("")).await.code, 0);
-    let anew = operator.show(351, &[("topic", "Made")]).await;
-    assert!(anew.contains(r#""attributes":{}"#), "{anew}");
+    assert_contains(&operator.show(351, &[("topic", "Made")]).await, &[r#""attributes":{}"#]);
 }
 
 #[tokio::test]
@@ -100,8 +98,7 @@ async fn dashboards_see_what_passes_who_is_there_and_what_the_broker_was_told() 
     assert_eq!(consumer.call(315, &nothing).await.code, 1);
 
     let all = consumer.show(317, &[("isOrder", "false")]).await;
-    assert!(all.contains(r#""consumeStatsList":[{"g":[{"consumeTps":"#), "{all}");
-    assert!(all.contains(r#""totalDiff":1,"#), "{all}");
+    assert_contains(&all, &[r#""consumeStatsList":[{"g":[{"consumeTps":"#, r#""totalDiff":1,"#]);
     let beat = r#"{"clientID":"p1","producerDataSet":[{"groupName":"p"}]}"#;
     assert_eq!(producer.post(34, beat).await.code, 0);
     let producers = consumer.show(328, &[]).await;
@@ -114,11 +111,10 @@ async fn dashboards_see_what_passes_who_is_there_and_what_the_broker_was_told() 
 
     // Questions that only the consumer can answer reach it, with their fields.
     let member = [("consumerGroup", "g"), ("clientId", "c1"), ("jstackEnable", "true")];
-    let running = consumer.show(307, &member).await;
-    assert!(running.contains("jstackEnable=true") && running.contains("307"), "{running}");
+    assert_contains(&consumer.show(307, &member).await, &["jstackEnable=true", "307"]);
     let id = first.offset_id();
     let directly = consumer.show(309, &[&member[..], &[("msgId", &id)]].concat()).await;
-    assert!(directly.contains(&format!("\"bytes\":{}", first.encoded_bytes())), "{directly}");
+    assert_contains(&directly, &[&format!("\"bytes\":{}", first.encoded_bytes())]);
     assert_eq!(consumer.call(309, &[&member[..], &[("msgId", "7F")]].concat()).await.code, 1);
     let absent = consumer.call(307, &[("consumerGroup", "g"), ("clientId", "c2")]).await;
     assert_eq!(absent.remark.as_deref(), Some("The Consumer <g> <c2> not online"));

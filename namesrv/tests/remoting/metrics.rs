@@ -1,6 +1,7 @@
 //! Metrics and log lines about RocketMQ's protocol.
 
 use signpost_remoting::request as codes;
+use signpost_testkit::assert_contains;
 use signpost_testkit::logs::listen;
 use signpost_testkit::wait::until_true;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -21,15 +22,14 @@ async fn requests_are_counted_by_name_and_by_their_answers_codes() {
     }
     let (status, text) = replica.http("/metrics").await;
     assert_eq!(status, 200, "{text}");
-    for line in [
+    let parts = [
         r#"remoting_requests_total{request="GET_ROUTEINFO_BY_TOPIC",code="0"} 2"#,
         r#"remoting_requests_total{request="GET_ROUTEINFO_BY_TOPIC",code="17"} 1"#,
         r#"remoting_requests_total{request="GET_NAMESRV_CONFIG",code="0"} 1"#,
         r#"remoting_requests_total{request="other",code="3"} 2"#,
         r#"remoting_wait_seconds_count{request="GET_ROUTEINFO_BY_TOPIC"} 3"#,
-    ] {
-        assert!(text.contains(line), "{line} in {text}");
-    }
+    ];
+    assert_contains(&text, &parts);
     let never_waited = r#"remoting_wait_seconds_count{request="GET_NAMESRV_CONFIG"}"#;
     assert!(!text.contains(never_waited), "{text}");
 }
@@ -43,9 +43,7 @@ async fn a_request_is_one_debug_line_with_its_code_and_peer() {
     peer.ask(look_up("nowhere", NEW)).await;
     let told = log.lines("code=105");
     let [line] = &told[..] else { panic!("one line for one request: {told:?}") };
-    for part in ["DEBUG", "GET_ROUTEINFO_BY_TOPIC", &format!("peer={address}")] {
-        assert!(line.contains(part), "{part}: {line}");
-    }
+    assert_contains(&line, &["DEBUG", "GET_ROUTEINFO_BY_TOPIC", &format!("peer={address}")]);
 }
 
 #[tokio::test]
@@ -61,9 +59,8 @@ async fn who_sends_what_is_no_frame_is_told_of_and_not_again_and_again() {
     }
     let told = log.lines("cut a connection");
     assert!((1..5).contains(&told.len()), "{told:?}");
-    for part in ["INFO", "peer=127.0.0.1:", "over the limit", "--registration-bytes-max"] {
-        assert!(told[0].contains(part), "{part}: {told:?}");
-    }
+    let parts = ["INFO", "peer=127.0.0.1:", "over the limit", "--registration-bytes-max"];
+    assert_contains(&told[0], &parts);
 }
 
 #[tokio::test]

@@ -3,8 +3,8 @@
 use signpost_namesrv::config::NodeConfig;
 use signpost_remoting::{HeaderKind, RemotingCommand};
 use signpost_testkit::logs::listen;
-use signpost_testkit::nonsense;
 use signpost_testkit::random::Random;
+use signpost_testkit::{assert_contains, nonsense};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 
@@ -58,8 +58,7 @@ async fn a_connection_behind_a_load_balancer_is_served_and_its_client_known_if_t
         peer.frames.get_mut().write_all(header).await.expect("connected");
         assert_eq!(peer.ask(request(206, &[])).await.code, 0);
         let told = log.lines("connection opened");
-        let last = told.last().expect("it was told of");
-        assert!(last.contains(&format!("origin={client}")), "{last}");
+        assert_contains(&told.last().expect("it was told of"), &[&format!("origin={client}")]);
     }
 }
 

@@ -1,5 +1,7 @@
 //! `mqadmin` of both versions.
 
+use signpost_testkit::assert_contains;
+
 use super::Side;
 use super::ours::{NAME, Ours};
 use crate::support::cluster::Cluster;
@@ -16,13 +18,11 @@ pub(super) async fn mqadmin(side: &Side, broker: &Ours, cluster: &Cluster) {
     let ours = rows.find(|row| row.get(1) == Some(&NAME)).expect("our broker is listed");
     let version = format!("SIGNPOST_{}", env!("CARGO_PKG_VERSION"));
     assert_eq!(ours, [CLUSTER, NAME, "0", &address, &version], "{clusters}");
-    let status = tool.call(&["brokerStatus", "-b", &address]).await;
-    assert!(status.contains("putTps"), "{status}");
+    assert_contains(&tool.call(&["brokerStatus", "-b", &address]).await, &["putTps"]);
 
     let made = side.named("made");
     let words = ["updateTopic", "-b", &address, "-t", &made, "-r", "3", "-w", "3"];
-    let said = tool.call(&words).await;
-    assert!(said.contains("success") && said.contains(&made), "{said}");
+    assert_contains(&tool.call(&words).await, &["success", &made]);
     cluster.until_routed(&made, true).await;
     let route = tool.route(&made).await;
     assert_eq!(route.queue_datas[0].read_queue_nums, 3, "{route:?}");
@@ -34,7 +34,7 @@ pub(super) async fn mqadmin(side: &Side, broker: &Ours, cluster: &Cluster) {
     let rows = said.lines().filter(|line| line.starts_with(&topic)).count();
     assert_eq!(rows, 4, "{said}");
     let said = tool.call(&["consumerConnection", "-g", &group]).await;
-    assert!(said.contains("CLUSTERING") && said.contains(&topic), "{said}");
+    assert_contains(&said, &["CLUSTERING", &topic]);
 
     let kinds = side.named("kinds");
     let sent = side.clients.sent("sync-3");
@@ -42,9 +42,9 @@ pub(super) async fn mqadmin(side: &Side, broker: &Ours, cluster: &Cluster) {
     // 5.x wants the topic as well, 4.9 does not know the option.
     let topic: &[&str] = if side.version == Version::Five { &["-t", &kinds] } else { &[] };
     let said = tool.call(&[&["queryMsgById", "-i", &id("at")], topic].concat()).await;
-    assert!(said.contains("key-sync-3") && said.contains(&id("id")), "{said}");
+    assert_contains(&said, &["key-sync-3", &id("id")]);
     let said = tool.call(&["queryMsgByUniqueKey", "-t", &kinds, "-i", &id("id")]).await;
-    assert!(said.contains("key-sync-3"), "{said}");
+    assert_contains(&said, &["key-sync-3"]);
     for key in ["key-sync-3", "key-batched-7"] {
         let said = tool.call(&["queryMsgByKey", "-t", &kinds, "-k", key]).await;
         let found = said.lines().filter(|line| !line.starts_with('#') && !line.trim().is_empty());
@@ -61,8 +61,7 @@ pub(super) async fn mqadmin(side: &Side, broker: &Ours, cluster: &Cluster) {
     tool.call(&["deleteKvConfig", "-s", "NAMESPACE", "-k", &made]).await;
     assert_eq!(cluster.value("NAMESPACE", &made).await, None);
 
-    let said = tool.call(&["deleteTopic", "-c", CLUSTER, "-t", &made]).await;
-    assert!(said.contains("success"), "{said}");
+    assert_contains(&tool.call(&["deleteTopic", "-c", CLUSTER, "-t", &made]).await, &["success"]);
     cluster.until_routed(&made, false).await;
     let refused = tool.try_call(&["topicRoute", "-t", &made]).await;
     assert!(refused.err.contains("CODE: 17"), "{refused:?}");

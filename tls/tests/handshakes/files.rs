@@ -3,6 +3,7 @@
 use std::fs;
 use std::time::SystemTime;
 
+use signpost_testkit::assert_contains;
 use signpost_tls::issue::{Authority, IssueError};
 use signpost_tls::{AcceptedStream, ServerCheck, TlsClient, TlsError, TlsFiles, TlsKeys};
 
@@ -34,7 +35,7 @@ fn errors_name_the_file_and_what_is_wrong_with_it() {
         (with_authority(named("tls.key")), "tls.key", "no certificate"),
     ] {
         let error = TlsKeys::load(wrong).expect_err(problem).to_string();
-        assert!(error.contains(&format!("/{file}: ")) && error.contains(problem), "{error}");
+        assert_contains(&error, &[&format!("/{file}: "), problem]);
     }
     assert!(matches!(TlsKeys::load(with_key(None)), Err(TlsError::Half)));
 }
@@ -62,8 +63,7 @@ async fn a_renewed_certificate_is_for_new_connections_and_a_broken_one_for_none(
     assert_ne!(renewed, former);
 
     fs::write(authority.files().key.expect("named"), "").expect("written");
-    let error = server.reload().expect_err("there is no key").to_string();
-    assert!(error.contains("tls.key"), "{error}");
+    assert_contains(&server.reload().expect_err("there is no key"), &["tls.key"]);
     assert_eq!(meet(&server, client, ServerCheck::Host).await.0.expect("served"), renewed);
 
     tokio::try_join!(say_hello(open), answer(accepted)).expect("it is still open");
@@ -95,8 +95,7 @@ fn what_is_no_authority_of_its_own_is_refused() {
         (&issued.certificate, &issued.certificate, "cannot be used"),
         (&String::new(), &String::new(), "cannot be used"),
     ] {
-        let error = Authority::open(certificate, key).err().expect(problem).to_string();
-        assert!(error.contains(problem), "{error}");
+        assert_contains(&Authority::open(certificate, key).err().expect(problem), &[problem]);
     }
     assert!(matches!(authority.issue(Vec::new(), DAY), Err(IssueError::NoName)));
     assert!(authority.issue(vec!["Köln".to_owned()], DAY).is_err(), "no host has such a name");

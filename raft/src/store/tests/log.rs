@@ -9,6 +9,7 @@ use openraft::storage::{
     IOFlushed, RaftLogReader, RaftLogStorage, RaftSnapshotBuilder, RaftStateMachine,
 };
 use openraft::type_config::TypeConfigExt;
+use signpost_testkit::assert_contains;
 use signpost_testkit::wait::until_true;
 use tokio::time::Instant;
 
@@ -154,7 +155,7 @@ async fn a_log_that_was_purged_beyond_its_snapshot_is_refused() {
     let (disk, mut store) = holding(entries(0..10, 10)).await;
     store.log.purge(log_id(1, 4)).await.expect("purged");
     let error = refusal(disk.crash(Loss::Lost)).await;
-    assert!(error.contains("the snapshot reaches the beginning only"), "{error}");
+    assert_contains(&error, &["the snapshot reaches the beginning only"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -167,8 +168,7 @@ async fn a_record_of_a_later_version_asks_for_the_later_program() {
         value[1..5].copy_from_slice(&crc32fast::hash(&covered).to_le_bytes());
     });
     drop(store);
-    let error = refusal(disk).await;
-    assert!(error.contains("newer program"), "{error}");
+    assert_contains(&refusal(disk).await, &["newer program"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -182,7 +182,7 @@ async fn the_identity_is_minted_once_and_never_moves() {
     store.identity.set_removed().await.expect("removed");
     let elsewhere = Home { node_id: 4, ..home.clone() };
     let error = store.identity.set_home(elsewhere).await.expect_err("it lives elsewhere");
-    assert!(error.to_string().contains("belongs to node 3"), "{error}");
+    assert_contains(&error, &["belongs to node 3"]);
 
     let disk: Arc<dyn Disk> = Arc::new(disk.crash(Loss::Lost));
     let again = Store::open(disk, uuid::Uuid::from_u128(99)).await.expect("opens");
@@ -227,13 +227,11 @@ async fn a_log_that_holds_less_than_was_acknowledged_is_refused() {
 
     let image = disk.image();
     image.damage(Table::Meta, b"vote", |value| *value = row.2);
-    let error = refusal(image).await;
-    assert!(error.contains("this replica has voted") && error.contains("new node id"), "{error}");
+    assert_contains(&refusal(image).await, &["this replica has voted", "new node id"]);
     let image = disk.image();
     let (table, key, _) = image.rows().into_iter().rfind(|row| row.0 == Table::Log).expect("rows");
     image.remove(table, &key).expect("removed");
-    let error = refusal(image).await;
-    assert!(error.contains("has acknowledged") && error.contains("new node id"), "{error}");
+    assert_contains(&refusal(image).await, &["has acknowledged", "new node id"]);
 
     toy::open(disk.image()).await.expect("undamaged, it opens");
 }

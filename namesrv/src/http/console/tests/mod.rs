@@ -12,6 +12,7 @@ use axum::http::{HeaderMap, Request};
 use axum::response::Response;
 use http_body_util::BodyExt;
 use serde_json::{Value, json};
+use signpost_testkit::assert_contains;
 
 use super::ConsoleAction::{DeleteTopic, Drain, EndDrain, PutTopic, ReleaseAlarm, Transfer};
 use super::parts::url;
@@ -166,9 +167,7 @@ impl Answer {
     fn says(&self, status: u16, expected: &[&str]) {
         let words = self.words();
         assert_eq!(self.status, status, "{words}");
-        for one in expected {
-            assert!(words.contains(one), "{one:?} is not in: {words}");
-        }
+        assert_contains(&words, expected);
     }
 
     /// The hidden fields of its last form that changes something.
