@@ -1,4 +1,3 @@
-use std::fs::File;
 use std::path::PathBuf;
 
 use clap::CommandFactory as _;
@@ -183,13 +182,7 @@ async fn what_only_an_operator_can_change_is_not_asked_again() {
 async fn neither_errors_nor_logs_show_a_secret() {
     const SECRET: &str = "not-a-real-secret";
     let stage = Stage::new().await;
-    let subscriber = tracing_subscriber::fmt()
-        .with_max_level(tracing::Level::TRACE)
-        .with_writer(File::create(stage.file("log")).expect("a file"))
-        .finish();
-    // With only one subscriber, another test's thread could switch log lines off for all.
-    let _second = tracing::Dispatch::new(tracing_subscriber::registry());
-    let _logging = tracing::subscriber::set_default(subscriber);
+    let (log, _guard) = signpost_testkit::logs::listen_at(tracing::Level::TRACE);
     let key = format!("accessKey: ops\nsecretKey: {SECRET}\n");
     std::fs::write(stage.file("tools.yml"), key).expect("written");
     let answers = [status(&[]), written(), problem(400, "invalid")];
@@ -200,7 +193,7 @@ async fn neither_errors_nor_logs_show_a_secret() {
     let denied = stage.run(line, &[problem(401, "unauthorized")]).await.expect_err("refused");
     assert!(stage.last().token.is_some_and(|token| token.contains(TOKEN)), "it was sent");
     tracing::info!("the log is kept");
-    let log = stage.read("log");
+    let log = log.lines("").join("\n");
     let said = format!("{refused:?} {refused} {denied:?} {denied} {log}");
     assert!(log.contains("the log is kept"), "{log}");
     assert!(!said.contains(SECRET) && !said.contains(TOKEN), "{said}");

@@ -29,6 +29,11 @@ impl Write for Log {
 
 /// What is logged on this thread, on which a test's runtime does everything, while the guard lives.
 pub fn listen() -> (Log, DefaultGuard) {
+    listen_at(tracing::Level::DEBUG)
+}
+
+/// The same with another most detailed level than `DEBUG`.
+pub fn listen_at(level: tracing::Level) -> (Log, DefaultGuard) {
     // While there is one subscriber only, tracing asks the thread that comes by first whether a line is of interest to
     // anybody, and another test's thread has none. So there are always two.
     static OTHER: OnceLock<tracing::Dispatch> = OnceLock::new();
@@ -36,7 +41,7 @@ pub fn listen() -> (Log, DefaultGuard) {
     let log = Log::default();
     let writer = log.clone();
     let subscriber = tracing_subscriber::fmt()
-        .with_max_level(tracing::Level::DEBUG)
+        .with_max_level(level)
         .with_ansi(false)
         .with_writer(move || writer.clone());
     (log, tracing::subscriber::set_default(subscriber.finish()))

@@ -42,9 +42,8 @@ async fn each_position_has_its_code_and_all_four_offsets() {
 
 #[tokio::test]
 async fn a_held_pull_is_answered_by_the_next_message_and_not_by_others() {
-    let stage = Stage::start(&[]).await;
+    let stage = Stage::with_messages("T", 0, &["before"]).await;
     let (producer, consumer) = (stage.producer(), stage.consumer(&["T"]).await);
-    producer.store("T", 0, &["before"]).await;
     let mut held = std::pin::pin!(consumer.pull_held("T", 0, 1, 20_000));
     for queue in [1, 2] {
         tokio::select! {

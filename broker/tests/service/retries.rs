@@ -168,8 +168,7 @@ async fn a_delayed_message_whose_topic_has_gone_is_dropped() {
 
 #[tokio::test]
 async fn a_delayed_message_does_not_reach_the_next_topic_of_its_name() {
-    let levels = ["--delay-levels=3s"];
-    let stage = Stage::start(&levels).await;
+    let stage = Stage::start(&["--delay-levels=3s"]).await;
     stage.producer().store("T", 0, &["creates the topic"]).await;
     stage.producer().store_delayed("T", 2, "1", "of the former topic").await;
     assert_eq!(stage.consumer(&["T"]).await.call(215, &[("topic", "T")]).await.code, 0);

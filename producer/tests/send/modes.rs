@@ -13,7 +13,7 @@ use signpost_testkit::wait::until_true;
 use tokio::time::timeout;
 
 use crate::broker::Mode;
-use crate::{config, message, stage};
+use crate::{config, message, stage, stage_with};
 
 #[tokio::test]
 async fn an_async_send_goes_on_whether_or_not_it_is_awaited() {
@@ -111,8 +111,7 @@ async fn a_batch_is_one_request_to_one_queue_and_each_message_has_its_own_outcom
 #[tokio::test]
 async fn a_batch_whose_outcome_is_not_known_says_so() {
     let short = ProducerConfig { send_timeout: Duration::from_millis(300), ..config() };
-    let stage = stage(1, short).await;
-    stage.brokers[0].set(Mode::Hung);
+    let stage = stage_with(&[Mode::Hung], short).await;
     let error = stage.producer.send_batch(&[message("a"), message("b")]).await.unwrap_err();
     assert!(matches!(error, SendError::Unknown { .. }), "{error}");
     let pending = stage.producer.send_async(&message("a")).await.unwrap();

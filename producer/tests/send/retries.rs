@@ -12,14 +12,13 @@ use tokio::time::{Instant, sleep};
 use tokio_util::codec::Framed;
 
 use crate::broker::Mode;
-use crate::{Stage, config, message, stage};
+use crate::{Stage, config, message, stage, stage_with};
 
 #[tokio::test]
 async fn an_async_send_is_retried_after_no_answer_and_not_after_an_error() {
     let cases = [(2, Mode::Answers(14), 1), (2, Mode::Mute, 3), (0, Mode::Mute, 1)];
     for (async_retries, mode, attempts) in cases {
-        let stage = stage(4, ProducerConfig { async_retries, ..config() }).await;
-        stage.set_all(mode);
+        let stage = stage_with(&[mode; 4], ProducerConfig { async_retries, ..config() }).await;
         let error = stage.producer.send_async(&message("x")).await.unwrap().await.unwrap_err();
         assert_eq!(error.attempts().len(), attempts, "{mode:?}: {error:?}");
     }
@@ -31,8 +30,7 @@ async fn the_code_of_a_refusal_decides_whether_two_other_brokers_are_tried() {
     let by_default = [(config(), 3, 1), (config(), 13, 1), (config(), 29, 1), (config(), 14, 3)];
     let by_choice = [(chosen(), 13, 3), (chosen(), 14, 1)];
     for (config, code, attempts) in by_default.into_iter().chain(by_choice) {
-        let stage = stage(4, config).await;
-        stage.set_all(Mode::Answers(code));
+        let stage = stage_with(&[Mode::Answers(code); 4], config).await;
         let error = stage.send("x").await.unwrap_err();
         assert!(error.is_definite(), "{error}");
         assert!(matches!(error.cause(), Cause::Broker { code: answered, .. } if *answered == code));
@@ -44,8 +42,7 @@ async fn the_code_of_a_refusal_decides_whether_two_other_brokers_are_tried() {
 #[tokio::test]
 async fn what_is_stored_less_safely_is_sent_again_only_if_wished() {
     let again = ProducerConfig { retry_not_store_ok: true, ..config() };
-    let stage = stage(2, again).await;
-    stage.brokers[0].set(Mode::StoresAndAnswers(10));
+    let stage = stage_with(&[Mode::StoresAndAnswers(10), Mode::Up], again).await;
     for _ in 0..4 {
         let sent = stage.send("x").await.unwrap();
         assert_eq!((sent.status, sent.queue.broker_name.as_str()), (SendStatus::Ok, "b1"));
@@ -64,8 +61,8 @@ async fn what_is_stored_less_safely_is_sent_again_only_if_wished() {
 
 #[tokio::test]
 async fn an_ordered_message_that_is_stored_less_safely_is_not_stored_again() {
-    let stage = stage(1, ProducerConfig { retry_not_store_ok: true, ..config() }).await;
-    stage.set_all(Mode::StoresAndAnswers(10));
+    let again = ProducerConfig { retry_not_store_ok: true, ..config() };
+    let stage = stage_with(&[Mode::StoresAndAnswers(10)], again).await;
     let ordered = message("x").with_order_key("key");
     let sent = stage.producer.send_async(&ordered).await.unwrap().await.unwrap();
     assert_ne!(sent.status, SendStatus::Ok);

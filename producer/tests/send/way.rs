@@ -10,7 +10,7 @@ use signpost_testkit::name_cluster::FakeCluster;
 use signpost_testkit::wait::until_true;
 
 use crate::broker::Mode;
-use crate::{config, message, producer_of, stage};
+use crate::{config, message, producer_of, stage, stage_with};
 
 #[tokio::test]
 async fn a_message_arrives_as_it_was_sent() {
@@ -56,8 +56,7 @@ async fn sends_go_round_over_all_queues_and_ids_are_unique() {
 async fn another_broker_is_tried_after_each_failure_that_calls_for_it() {
     let retried = [1, 2, 14, 16, 17, 204, 205, 215, 1500];
     for mode in retried.map(Mode::Answers).into_iter().chain([Mode::Hung, Mode::Mute]) {
-        let stage = stage(2, config()).await;
-        stage.brokers[0].set(mode);
+        let stage = stage_with(&[mode, Mode::Up], config()).await;
         for n in 0..8 {
             let sent = stage.send(n).await;
             let sent = sent.unwrap_or_else(|error| panic!("{mode:?}: {error}"));
@@ -71,10 +70,8 @@ async fn another_broker_is_tried_after_each_failure_that_calls_for_it() {
 #[tokio::test]
 async fn an_outcome_that_is_not_known_says_so_even_when_a_later_attempt_surely_failed() {
     for (first, second) in [(Mode::Hung, Mode::Answers(14)), (Mode::Mute, Mode::Answers(13))] {
-        let stage = stage(2, config()).await;
         // Whichever comes first: both orders end as unknown only if the first may have stored it.
-        stage.brokers[0].set(first);
-        stage.brokers[1].set(second);
+        let stage = stage_with(&[first, second], config()).await;
         let mut unknown = 0;
         for sent in join_all((0..8).map(|n| stage.send(n))).await {
             let error = sent.unwrap_err();
@@ -85,8 +82,7 @@ async fn an_outcome_that_is_not_known_says_so_even_when_a_later_attempt_surely_f
         assert!(unknown > 0);
     }
     for mode in [Mode::Answers(1), Mode::Answers(4711), Mode::Bare] {
-        let stage = stage(1, config()).await;
-        stage.brokers[0].set(mode);
+        let stage = stage_with(&[mode], config()).await;
         let error = stage.send("x").await.unwrap_err();
         assert!(matches!(error, SendError::Unknown { .. }), "{mode:?}: {error}");
         if mode == Mode::Bare {
@@ -98,8 +94,7 @@ async fn an_outcome_that_is_not_known_says_so_even_when_a_later_attempt_surely_f
 #[tokio::test]
 async fn without_retries_of_unknown_outcomes_nothing_is_stored_twice() {
     let config = ProducerConfig { retry_unknown: false, ..config() };
-    let stage = stage(2, config).await;
-    stage.brokers[0].set(Mode::Mute);
+    let stage = stage_with(&[Mode::Mute, Mode::Up], config).await;
     let mut unknown = 0;
     for n in 0..8 {
         match stage.send(n).await {
@@ -122,8 +117,7 @@ async fn statuses_of_stored_messages_are_told() {
         (12, SendStatus::FlushSlaveTimeout),
     ];
     for (code, status) in statuses {
-        let stage = stage(2, config()).await;
-        stage.set_all(Mode::StoresAndAnswers(code));
+        let stage = stage_with(&[Mode::StoresAndAnswers(code); 2], config()).await;
         let sent = stage.send("x").await.unwrap();
         assert_eq!((sent.status, sent.attempts), (status, 1));
     }
@@ -131,8 +125,7 @@ async fn statuses_of_stored_messages_are_told() {
 
 #[tokio::test]
 async fn a_hung_broker_cannot_eat_the_budget() {
-    let stage = stage(2, config()).await;
-    stage.brokers[0].set(Mode::Hung);
+    let stage = stage_with(&[Mode::Hung, Mode::Up], config()).await;
     for n in 0..4 {
         let started = Instant::now();
         stage.send(n).await.unwrap();
