@@ -83,74 +83,49 @@ impl HistoryScene {
 
 #[test]
 fn each_cause_is_named_with_its_change_also_after_a_snapshot() {
-    /// What happens, the causes that are found, and whether the topic takes messages then.
-    type Case = (fn(&mut HistoryScene) -> Index, &'static [&'static str], bool);
-    let cases: [Case; 12] = [
-        (|scene| scene.register("b", 1, &["T"]), &[], true),
-        (HistoryScene::delete, &["deleted - 3"], false),
-        (|scene| scene.expire("a"), &["broker-expired a 3"], false),
-        (|scene| scene.register("a", 2, &["U"]), &["broker-dropped-it a 3"], false),
-        (
-            |scene| {
-                scene.register("b", 1, &["T"]);
-                scene.expire("a");
-                scene.ask(unregistration(master("b")))
-            },
-            &["broker-unregistered b 5", "broker-expired a 4"],
-            false,
-        ),
-        (
-            |scene| {
-                scene.register("b", 1, &["T"]);
-                scene.expire("a");
-                scene.delete();
-                scene.register("c", 1, &["T"])
-            },
-            &[],
-            true,
-        ),
-        (
-            |scene| {
-                let key = BrokerKey { id: 1, ..master("a") };
-                let slave = Register { key, address: "a-1:1".into(), ..registration("a", 1, &[]) };
-                scene.ask(RouteCommand::Register(slave));
-                scene.expire("a")
-            },
-            &["no-master a 4"],
-            false,
-        ),
-        (
-            |scene| {
-                let (cluster, broker_name, writable) = (None, "a".into(), false);
-                scene.ask(RouteCommand::SetWritePermission { cluster, broker_name, writable });
-                scene.register("a", 2, &["T", "U"])
-            },
-            &["permission-wiped a 3"],
-            false,
-        ),
-        (
-            |scene| {
-                let change = DrainChange::Begin { for_ms: 7_200_000, reason: "disk".into() };
-                scene.ask(RouteCommand::ChangeDrain { broker: "a".into(), change })
-            },
-            &["drained a 3"],
-            false,
-        ),
-        (|scene| scene.put(QueueConfig { perm: 4, ..queues() }), &["read-only a 3"], false),
-        (|scene| scene.put(QueueConfig { perm: 2, ..queues() }), &["write-only a -"], true),
-        (
-            |scene| scene.put(QueueConfig { read_queues: 4, ..queues() }),
-            &["unread-queues a -"],
-            true,
-        ),
-    ];
-    for (happen, causes, is_writable) in cases {
+    // Takes the causes that are found, whether the topic takes messages then, and what happens.
+    let check = |causes: &[&str], is_writable: bool, happen: fn(&mut HistoryScene) -> Index| {
         let mut scene = HistoryScene::new();
         happen(&mut scene);
         assert_eq!(scene.causes("T"), causes);
         assert_eq!(!scene.explain("T").writable.is_empty(), is_writable, "{causes:?}");
         assert_eq!(scene.restored().explain("T"), scene.explain("T"), "{causes:?}");
-    }
+    };
+    check(&[], true, |scene| scene.register("b", 1, &["T"]));
+    check(&["deleted - 3"], false, HistoryScene::delete);
+    check(&["broker-expired a 3"], false, |scene| scene.expire("a"));
+    check(&["broker-dropped-it a 3"], false, |scene| scene.register("a", 2, &["U"]));
+    check(&["broker-unregistered b 5", "broker-expired a 4"], false, |scene| {
+        scene.register("b", 1, &["T"]);
+        scene.expire("a");
+        scene.ask(unregistration(master("b")))
+    });
+    check(&[], true, |scene| {
+        scene.register("b", 1, &["T"]);
+        scene.expire("a");
+        scene.delete();
+        scene.register("c", 1, &["T"])
+    });
+    check(&["no-master a 4"], false, |scene| {
+        let key = BrokerKey { id: 1, ..master("a") };
+        let slave = Register { key, address: "a-1:1".into(), ..registration("a", 1, &[]) };
+        scene.ask(RouteCommand::Register(slave));
+        scene.expire("a")
+    });
+    check(&["permission-wiped a 3"], false, |scene| {
+        let (cluster, broker_name, writable) = (None, "a".into(), false);
+        scene.ask(RouteCommand::SetWritePermission { cluster, broker_name, writable });
+        scene.register("a", 2, &["T", "U"])
+    });
+    check(&["drained a 3"], false, |scene| {
+        let change = DrainChange::Begin { for_ms: 7_200_000, reason: "disk".into() };
+        scene.ask(RouteCommand::ChangeDrain { broker: "a".into(), change })
+    });
+    check(&["read-only a 3"], false, |scene| scene.put(QueueConfig { perm: 4, ..queues() }));
+    check(&["write-only a -"], true, |scene| scene.put(QueueConfig { perm: 2, ..queues() }));
+    check(&["unread-queues a -"], true, |scene| {
+        scene.put(QueueConfig { read_queues: 4, ..queues() })
+    });
 }
 
 #[test]

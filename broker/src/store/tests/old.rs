@@ -134,14 +134,9 @@ async fn a_reader_meets_old_messages_going() {
     let (_disk, store) = filled(SMALL_FILES, 200).await;
     let reader = store.reader();
     let reading = tokio::task::spawn_blocking(move || {
-        loop {
-            match read_queue(&reader, 1, ALL).status {
-                Status::Found => {}
-                Status::TooSmall => return,
-                other => panic!("{other:?}"),
-            }
-        }
+        let mut statuses = std::iter::repeat_with(|| read_queue(&reader, 1, ALL).status);
+        statuses.find(|status| *status != Status::Found)
     });
     clean_later(&store);
-    reading.await.unwrap();
+    assert_eq!(reading.await.unwrap(), Some(Status::TooSmall));
 }

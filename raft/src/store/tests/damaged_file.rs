@@ -57,16 +57,15 @@ async fn closed(file: &'static str, entries: u64, entry_bytes: usize) -> Acknowl
     Acknowledged { dir, file, data, vote: last, entries }
 }
 
-/// How a damaged store was found.
+/// What a damaged store holds if it opens.
 #[derive(Debug, PartialEq)]
 enum Found {
-    Refused(String),
     Whole,
     Less,
 }
 
-/// Opens a copy of the directory with other contents of the file.
-async fn found(acknowledged: &Acknowledged, data: &[u8], with_mark: bool) -> Found {
+/// Opens a copy of the directory with other contents of the file. An error says why it was refused.
+async fn found(acknowledged: &Acknowledged, data: &[u8], with_mark: bool) -> Result<Found, String> {
     let dir = tempfile::tempdir().expect("a temporary directory");
     if acknowledged.file == SLED {
         fs::copy(acknowledged.dir.path().join("conf"), dir.path().join("conf")).expect("copied");
@@ -75,19 +74,13 @@ async fn found(acknowledged: &Acknowledged, data: &[u8], with_mark: bool) -> Fou
         fs::copy(acknowledged.dir.path().join(MARK), dir.path().join(MARK)).expect("copied");
     }
     fs::write(dir.path().join(acknowledged.file), data).expect("written");
-    let disk = match SledDisk::open(dir.path(), CACHE_BYTES) {
-        Ok(disk) => disk,
-        Err(error) => return Found::Refused(error.to_string()),
-    };
-    let store = match toy::open(disk).await {
-        Ok(store) => store,
-        Err(error) => return Found::Refused(error.to_string()),
-    };
+    let disk = SledDisk::open(dir.path(), CACHE_BYTES).map_err(|error| error.to_string())?;
+    let store = toy::open(disk).await.map_err(|error| error.to_string())?;
     let vote = store.log.clone().read_vote().await.expect("in memory");
     let entries = toy::read_all(&store.log).await;
     let whole = vote == Some(acknowledged.vote)
         && entries.is_ok_and(|entries| entries == acknowledged.entries);
-    if whole { Found::Whole } else { Found::Less }
+    Ok(if whole { Found::Whole } else { Found::Less })
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -108,7 +101,7 @@ async fn no_damage_to_the_file_makes_a_replica_forget() {
 /// Damages one place after the other; returns how often that was noticed, and how often it would
 /// have been forgotten without the mark.
 async fn damage_all_over(acknowledged: &Acknowledged, places: usize) -> (usize, usize) {
-    assert_eq!(found(acknowledged, &acknowledged.data, true).await, Found::Whole);
+    assert_eq!(found(acknowledged, &acknowledged.data, true).await, Ok(Found::Whole));
     let used = 1 + acknowledged.data.iter().rposition(|byte| *byte != 0).expect("it was written");
     let (mut refused, mut whole, mut forgotten) = (0, 0, 0);
     for place in 0..places {
@@ -119,15 +112,15 @@ async fn damage_all_over(acknowledged: &Acknowledged, places: usize) -> (usize, 
         data[at..end].iter_mut().for_each(|byte| *byte ^= 0x5a);
         let context = format!("{bytes} bytes at {at} of {used}");
         match found(acknowledged, &data, true).await {
-            Found::Refused(why) => {
+            Err(why) => {
                 assert!(why.contains("new node id"), "{context}: {why}");
                 refused += 1;
             }
-            Found::Whole => whole += 1,
-            Found::Less => panic!("{context}: it has forgotten something and starts"),
+            Ok(Found::Whole) => whole += 1,
+            Ok(Found::Less) => panic!("{context}: it has forgotten something and starts"),
         }
         if place % 4 == 0 {
-            forgotten += usize::from(found(acknowledged, &data, false).await == Found::Less);
+            forgotten += usize::from(found(acknowledged, &data, false).await == Ok(Found::Less));
         }
     }
     println!("{refused} refused, {whole} of no consequence; without the mark {forgotten} forgot");
@@ -149,10 +142,9 @@ async fn a_file_that_was_cut_is_refused() {
             } else {
                 data[at..].fill(0)
             }
-            match found(acknowledged, &data, true).await {
-                Found::Refused(why) => assert!(why.contains("new node id"), "{why}"),
-                found => panic!("cut at {at} of {used}: {found:?}"),
-            }
+            let opened = found(acknowledged, &data, true).await;
+            let why = opened.expect_err(&format!("cut at {at} of {used}"));
+            assert!(why.contains("new node id"), "{why}");
         }
     }
 }

@@ -98,25 +98,21 @@ async fn fails_cleanly(fault: impl FnOnce(&SimulatedDisk), loss: Loss, context: 
 
 #[tokio::test(start_paused = true)]
 async fn a_failing_write_stops_the_store_cleanly() {
-    for nth in 1.. {
-        let context = format!("write {nth} fails");
-        let loss = [Loss::Lost, Loss::Kept, Loss::Prefix][nth as usize % 3];
-        if !fails_cleanly(|disk| disk.fail_write(nth), loss, &context).await {
-            assert!(nth > 101, "only the writes before number {nth} could fail");
-            break;
-        }
+    let loss = |nth: u64| [Loss::Lost, Loss::Kept, Loss::Prefix][nth as usize % 3];
+    let mut nth = 1;
+    while fails_cleanly(|disk| disk.fail_write(nth), loss(nth), &format!("write {nth}")).await {
+        nth += 1;
     }
+    assert!(nth > 101, "only the writes before number {nth} could fail");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_failing_sync_stops_the_store_cleanly() {
-    for nth in 1.. {
-        let context = format!("sync {nth} fails");
-        if !fails_cleanly(|disk| disk.fail_sync(nth), Loss::Lost, &context).await {
-            assert!(nth > 16, "only the syncs before number {nth} could fail");
-            break;
-        }
+    let mut nth = 1;
+    while fails_cleanly(|disk| disk.fail_sync(nth), Loss::Lost, &format!("sync {nth}")).await {
+        nth += 1;
     }
+    assert!(nth > 16, "only the syncs before number {nth} could fail");
 }
 
 #[tokio::test(start_paused = true)]
