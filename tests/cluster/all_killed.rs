@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use itertools::iproduct;
 use signpost_testkit::wait::until_seen;
 
 use crate::support::brokers::{listed, register};
@@ -39,13 +40,11 @@ async fn routes_outlive_kill_9_of_all_replicas() {
 
         cluster.kill_all();
         cluster.ids().into_iter().for_each(|id| cluster.launch(id));
-        for id in cluster.ids() {
-            for (path, expected) in &before {
-                // It may say that it cannot answer yet; anything else must be the truth.
-                let ask = || http::get(cluster.http(id), path);
-                let answered = until_seen("it answers", ask, |seen| seen.status != 503).await;
-                assert_eq!(answered.content(), *expected, "replica {id}: {path}");
-            }
+        for (id, (path, expected)) in iproduct!(cluster.ids(), &before) {
+            // It may say that it cannot answer yet; anything else must be the truth.
+            let ask = || http::get(cluster.http(id), path);
+            let answered = until_seen("it answers", ask, |seen| seen.status != 503).await;
+            assert_eq!(answered.content(), *expected, "replica {id}: {path}");
         }
         for (path, expected) in &before {
             let path = path.trim_end_matches("?consistency=local");

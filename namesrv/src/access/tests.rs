@@ -1,5 +1,6 @@
 //! Changes of the access table, and who may do what by it.
 
+use itertools::iproduct;
 use signpost_raft::codec;
 
 use super::AccessRole::{Admin, Anonymous, Broker, Reader};
@@ -204,22 +205,20 @@ fn needs() -> [Need<'static>; 7] {
 #[test]
 fn each_role_may_do_what_the_table_says_in_each_mode() {
     let mut scene = AccessScene::with_each_role();
-    for mode in [AccessMode::Open, AccessMode::Observe, AccessMode::Enforced] {
-        for anonymous_reads in [true, false] {
-            let set =
-                AccessChange::SetMode { mode: Some(mode), anonymous_reads: Some(anonymous_reads) };
-            scene.change(set).expect("set");
-            for (name, allowed) in RULES {
-                for (need, allowed) in needs().iter().zip(allowed) {
-                    let has_proved = !matches!(name, "anonymous" | "removed");
-                    let by_rules =
-                        allowed && (*need != Need::Read || anonymous_reads || has_proved);
-                    let judged = scene.tables.judge(&caller(name), need).is_ok();
-                    assert_eq!(judged, by_rules, "{name} {need:?}");
-                    let is_enforced = mode == AccessMode::Enforced || *need == Need::AdminAlways;
-                    let admitted = scene.tables.admit_caller(&caller(name), need).is_ok();
-                    assert_eq!(admitted, by_rules || !is_enforced, "{mode} {name} {need:?}");
-                }
+    let modes = [AccessMode::Open, AccessMode::Observe, AccessMode::Enforced];
+    for (mode, anonymous_reads) in iproduct!(modes, [true, false]) {
+        let set =
+            AccessChange::SetMode { mode: Some(mode), anonymous_reads: Some(anonymous_reads) };
+        scene.change(set).expect("set");
+        for (name, allowed) in RULES {
+            for (need, allowed) in needs().iter().zip(allowed) {
+                let has_proved = !matches!(name, "anonymous" | "removed");
+                let by_rules = allowed && (*need != Need::Read || anonymous_reads || has_proved);
+                let judged = scene.tables.judge(&caller(name), need).is_ok();
+                assert_eq!(judged, by_rules, "{name} {need:?}");
+                let is_enforced = mode == AccessMode::Enforced || *need == Need::AdminAlways;
+                let admitted = scene.tables.admit_caller(&caller(name), need).is_ok();
+                assert_eq!(admitted, by_rules || !is_enforced, "{mode} {name} {need:?}");
             }
         }
     }

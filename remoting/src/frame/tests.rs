@@ -1,5 +1,6 @@
 //! Frames: round trips of both header kinds, every cut, hostile lengths, and prepared answers.
 
+use itertools::iproduct;
 use proptest::prelude::*;
 
 use super::*;
@@ -136,21 +137,19 @@ fn a_prepared_answer_has_the_same_bytes_and_limits_as_another() {
     let ext = ExtFields::new().with("opaque", "\"opaque\":1").with("other", "é");
     let plain = RemotingCommand::response(response::SUCCESS);
     let wordy = RemotingCommand::error(response::SYSTEM_ERROR, ",\"opaque\":7").with_ext(ext);
-    for response in [plain, wordy] {
-        for kind in [HeaderKind::Json, HeaderKind::Binary] {
-            for (opaque, body) in [(0, ""), (7, "{}"), (i32::MAX, "b"), (i32::MIN, "body")] {
-                let mut answer = response.clone().with_body(body);
-                answer.mark_response_to(opaque, kind);
-                let frame = encode(std::slice::from_ref(&answer));
-                let (whole, header) = (frame.len(), frame.len() - HEADER_START - body.len());
-                for (limits, expected) in [
-                    (FrameLimits { max_frame_bytes: whole, ..roomy }, Some(frame)),
-                    (FrameLimits { max_frame_bytes: whole - 1, ..roomy }, None),
-                    (FrameLimits { max_header_bytes: header - 1, ..roomy }, None),
-                ] {
-                    assert_eq!(prepared(limits, &answer), expected, "{answer:?}");
-                }
-            }
+    let kinds = [HeaderKind::Json, HeaderKind::Binary];
+    let contents = [(0, ""), (7, "{}"), (i32::MAX, "b"), (i32::MIN, "body")];
+    for (response, kind, (opaque, body)) in iproduct!([plain, wordy], kinds, contents) {
+        let mut answer = response.with_body(body);
+        answer.mark_response_to(opaque, kind);
+        let frame = encode(std::slice::from_ref(&answer));
+        let (whole, header) = (frame.len(), frame.len() - HEADER_START - body.len());
+        for (limits, expected) in [
+            (FrameLimits { max_frame_bytes: whole, ..roomy }, Some(frame)),
+            (FrameLimits { max_frame_bytes: whole - 1, ..roomy }, None),
+            (FrameLimits { max_header_bytes: header - 1, ..roomy }, None),
+        ] {
+            assert_eq!(prepared(limits, &answer), expected, "{answer:?}");
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use itertools::iproduct;
 use signpost_client::{CallError, ReadMode};
 use signpost_remoting::{Client, InvokeError, RemotingCommand, request, response};
 use signpost_testkit::requests::command;
@@ -113,11 +114,9 @@ async fn tables(cluster: &Cluster, brokers: &[Broker], client: &Client) -> Resul
         }
         view.routes.insert(replica, table);
     }
-    for broker in brokers {
-        for topic in TOPICS {
-            if let Some(queues) = queues(client, broker, topic).await? {
-                view.brokers.insert((topic.to_owned(), broker.name.clone()), queues);
-            }
+    for (broker, topic) in iproduct!(brokers, TOPICS) {
+        if let Some(queues) = queues(client, broker, topic).await? {
+            view.brokers.insert((topic.to_owned(), broker.name.clone()), queues);
         }
     }
     Ok(view)

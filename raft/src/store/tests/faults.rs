@@ -3,6 +3,7 @@
 
 use std::io;
 
+use itertools::iproduct;
 use openraft::storage::RaftLogStorage;
 
 use super::script::{Script, check, reopen};
@@ -20,21 +21,20 @@ async fn no_crash_loses_what_was_acknowledged() {
     for seed in [1, 2] {
         let mut script = Script::new(seed).await;
         script.run(OPERATIONS).await.expect("the disk is healthy");
-        for steps in 0..=script.disk.steps() {
-            for (number, loss) in Loss::ALL.into_iter().enumerate() {
-                let chance = seed * 1_000_000 + (steps * 10 + number) as u64;
-                let context = format!("seed {seed}, crash after step {steps}, {loss:?}, {chance}");
-                let image = script.disk.image_at(steps, loss, chance);
-                let (before, after) = script.around(steps);
-                points += 1;
-                match reopen(image.clone()).await {
-                    Ok((_, found)) => check(&found, before, after, &context),
-                    Err(error) => {
-                        let detectable = matches!(loss, Loss::Torn | Loss::Reordered);
-                        assert!(detectable, "{context}: {error}");
-                        assert_eq!(error.kind(), io::ErrorKind::InvalidData, "{context}: {error}");
-                        refused += 1;
-                    }
+        let losses = Loss::ALL.into_iter().enumerate();
+        for (steps, (number, loss)) in iproduct!(0..=script.disk.steps(), losses) {
+            let chance = seed * 1_000_000 + (steps * 10 + number) as u64;
+            let context = format!("seed {seed}, crash after step {steps}, {loss:?}, {chance}");
+            let image = script.disk.image_at(steps, loss, chance);
+            let (before, after) = script.around(steps);
+            points += 1;
+            match reopen(image.clone()).await {
+                Ok((_, found)) => check(&found, before, after, &context),
+                Err(error) => {
+                    let detectable = matches!(loss, Loss::Torn | Loss::Reordered);
+                    assert!(detectable, "{context}: {error}");
+                    assert_eq!(error.kind(), io::ErrorKind::InvalidData, "{context}: {error}");
+                    refused += 1;
                 }
             }
         }
@@ -50,22 +50,21 @@ async fn a_store_that_was_opened_after_a_crash_can_go_on_and_crash_again() {
     let seed = 4;
     let mut script = Script::new(seed).await;
     script.run(OPERATIONS).await.expect("the disk is healthy");
-    for steps in (1..=script.disk.steps()).step_by(2) {
-        for loss in [Loss::Lost, Loss::Kept, Loss::Prefix] {
-            let context = format!("seed {seed}, crash after step {steps}, {loss:?}");
-            let image = script.disk.image_at(steps, loss, steps as u64);
-            let (store, first) = reopen(image.clone()).await.expect(&context);
-            let mut log = store.log.clone();
-            let last = log.get_log_state().await.expect(&context).last_log_id;
-            let entry = toy::entry(1000, last.map_or(0, |last| last.index + 1), 50_000);
-            toy::append(&mut log, vec![entry.clone()]).await.expect(&context);
-            log.save_vote(&Vote::new(1000, 1)).await.expect(&context);
+    let losses = [Loss::Lost, Loss::Kept, Loss::Prefix];
+    for (steps, loss) in iproduct!((1..=script.disk.steps()).step_by(2), losses) {
+        let context = format!("seed {seed}, crash after step {steps}, {loss:?}");
+        let image = script.disk.image_at(steps, loss, steps as u64);
+        let (store, first) = reopen(image.clone()).await.expect(&context);
+        let mut log = store.log.clone();
+        let last = log.get_log_state().await.expect(&context).last_log_id;
+        let entry = toy::entry(1000, last.map_or(0, |last| last.index + 1), 50_000);
+        toy::append(&mut log, vec![entry.clone()]).await.expect(&context);
+        log.save_vote(&Vote::new(1000, 1)).await.expect(&context);
 
-            let (_, second) = reopen(image.crash(Loss::Lost)).await.expect(&context);
-            assert_eq!(second.vote, Some(Vote::new(1000, 1)), "{context}");
-            assert_eq!(second.entries.values().next_back(), Some(&entry), "{context}");
-            assert_eq!(second.entries.len(), first.entries.len() + 1, "{context}");
-        }
+        let (_, second) = reopen(image.crash(Loss::Lost)).await.expect(&context);
+        assert_eq!(second.vote, Some(Vote::new(1000, 1)), "{context}");
+        assert_eq!(second.entries.values().next_back(), Some(&entry), "{context}");
+        assert_eq!(second.entries.len(), first.entries.len() + 1, "{context}");
     }
 }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use itertools::iproduct;
 use parking_lot::Mutex;
 use signpost_raft::machine::NodeId;
 use signpost_raft::replica::{CallFuture, CallHandler};
@@ -56,24 +57,23 @@ async fn stays_until_its_port_refuses(scene: &ClusterScene, within: Duration) {
 
 #[tokio::test(start_paused = true)]
 async fn a_killed_broker_is_gone_whatever_replicas_it_knew_and_whichever_is_down() {
-    for connected in [&[1, 2, 3][..], &[1, 2], &[2, 3], &[1], &[2], &[3]] {
-        for down in [None, Some(2), Some(3)] {
-            let (scene, mut wires) = with_broker_at(connected).await;
-            // The other replicas have heard of its connections.
-            sleep(Duration::from_secs(2)).await;
-            if let Some(down) = down {
-                wires.close(down);
-                scene.take_down(down);
-                sleep(Duration::from_secs(10)).await;
-                assert!(scene.is_alive("a"), "it listens, and will be back");
-            }
-            let had_one = !wires.0.is_empty();
-            scene.kill(wires);
-            let killed = Instant::now();
-            let case = format!("connected to {connected:?}, {down:?} is down");
-            scene.is_gone_by(killed + SOON, &case).await;
-            assert!(!had_one || killed.elapsed() >= GRACE, "not before its grace");
+    let replica_sets = [&[1, 2, 3][..], &[1, 2], &[2, 3], &[1], &[2], &[3]];
+    for (connected, down) in iproduct!(replica_sets, [None, Some(2), Some(3)]) {
+        let (scene, mut wires) = with_broker_at(connected).await;
+        // The other replicas have heard of its connections.
+        sleep(Duration::from_secs(2)).await;
+        if let Some(down) = down {
+            wires.close(down);
+            scene.take_down(down);
+            sleep(Duration::from_secs(10)).await;
+            assert!(scene.is_alive("a"), "it listens, and will be back");
         }
+        let had_one = !wires.0.is_empty();
+        scene.kill(wires);
+        let killed = Instant::now();
+        let case = format!("connected to {connected:?}, {down:?} is down");
+        scene.is_gone_by(killed + SOON, &case).await;
+        assert!(!had_one || killed.elapsed() >= GRACE, "not before its grace");
     }
 }
 
@@ -280,18 +280,17 @@ async fn a_broker_that_hangs_up_after_an_error_or_without_an_answer_stays() {
 
 #[tokio::test(start_paused = true)]
 async fn a_hidden_broker_is_gone_if_it_alone_has_closed_its_connections_and_all_replicas_answer() {
-    for replicas in [&[1, 2, 3][..], &[2]] {
-        for (others_stay, is_down) in [(true, false), (false, false), (true, true)] {
-            let (scene, wires, of_other) = two_hidden_brokers(replicas).await;
-            if is_down {
-                scene.take_down(3);
-            }
-            let _open = others_stay.then_some(of_other);
-            drop(wires);
-            match others_stay && !is_down {
-                true => scene.is_gone_within(SOON).await,
-                false => scene.lives_on().await,
-            }
+    let cases = [(true, false), (false, false), (true, true)];
+    for (replicas, (others_stay, is_down)) in iproduct!([&[1, 2, 3][..], &[2]], cases) {
+        let (scene, wires, of_other) = two_hidden_brokers(replicas).await;
+        if is_down {
+            scene.take_down(3);
+        }
+        let _open = others_stay.then_some(of_other);
+        drop(wires);
+        match others_stay && !is_down {
+            true => scene.is_gone_within(SOON).await,
+            false => scene.lives_on().await,
         }
     }
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use itertools::iproduct;
 use signpost_raft::machine::{Index, NodeId};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
@@ -49,20 +50,17 @@ async fn kill_until_gone(scene: &ClusterScene, presence: &JoinHandle<()>, case: 
 #[tokio::test(start_paused = true)]
 async fn a_killed_broker_is_gone_whichever_replica_had_its_request_and_whichever_is_down() {
     // A name is never resolved: the host of the request is dialled instead.
-    for host in [HOST, "broker.example"] {
-        for replica in 1..=3 {
-            for down in [None, Some(2), Some(3)] {
-                let scene = ClusterScene::new();
-                let presence = present(&scene, replica, register(&scene, 1, host).await).await;
-                if let Some(down) = down {
-                    scene.take_down(down);
-                    sleep(Duration::from_secs(10)).await;
-                    assert!(scene.is_alive("a"), "it listens");
-                }
-                let case = format!("{host} at {replica}, {down:?} is down");
-                kill_until_gone(&scene, &presence, &case).await;
-            }
+    let hosts = [HOST, "broker.example"];
+    for (host, replica, down) in iproduct!(hosts, 1..=3, [None, Some(2), Some(3)]) {
+        let scene = ClusterScene::new();
+        let presence = present(&scene, replica, register(&scene, 1, host).await).await;
+        if let Some(down) = down {
+            scene.take_down(down);
+            sleep(Duration::from_secs(10)).await;
+            assert!(scene.is_alive("a"), "it listens");
         }
+        let case = format!("{host} at {replica}, {down:?} is down");
+        kill_until_gone(&scene, &presence, &case).await;
     }
 }
 

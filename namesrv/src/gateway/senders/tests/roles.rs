@@ -1,5 +1,7 @@
 //! Each request code with each role.
 
+use itertools::iproduct;
+
 use super::*;
 use crate::access::AccessChange;
 use crate::gateway::handlers::handler_of;
@@ -18,24 +20,23 @@ fn the_tables_of_these_tests_hold_every_code_that_is_served() {
 
 #[tokio::test]
 async fn each_caller_changes_what_his_role_allows_and_no_more() {
-    for mode in [AccessMode::Open, AccessMode::Observe, AccessMode::Enforced] {
-        for (code, allowed) in WRITES {
-            for (caller, allowed) in CALLERS.into_iter().zip(allowed) {
-                let replica = SecuredReplica::trusting().await;
-                prepare(&replica, code).await;
-                replica.set_mode(mode, true).await;
-                let before = replica.state();
-                let answer = replica.ask(caller, write(code)).await;
-                let is_done = replica.state() != before;
-                let is_possible =
-                    ![code::UPDATE_NAMESRV_CONFIG, code::UPDATE_CONTROLLER_CONFIG].contains(&code);
-                let expected = is_possible && (allowed || mode != AccessMode::Enforced);
-                assert_eq!(is_done, expected, "{mode}: {caller:?} sent {code}: {answer:?}");
-                // Brokers would take an error for "unchanged", and would not register.
-                let is_refused = !expected && code != code::QUERY_DATA_VERSION;
-                assert_eq!(answer.code == response::NO_PERMISSION, is_refused, "{answer:?}");
-                replica.end().await;
-            }
+    let modes = [AccessMode::Open, AccessMode::Observe, AccessMode::Enforced];
+    for (mode, (code, allowed)) in iproduct!(modes, WRITES) {
+        for (caller, allowed) in CALLERS.into_iter().zip(allowed) {
+            let replica = SecuredReplica::trusting().await;
+            prepare(&replica, code).await;
+            replica.set_mode(mode, true).await;
+            let before = replica.state();
+            let answer = replica.ask(caller, write(code)).await;
+            let is_done = replica.state() != before;
+            let is_possible =
+                ![code::UPDATE_NAMESRV_CONFIG, code::UPDATE_CONTROLLER_CONFIG].contains(&code);
+            let expected = is_possible && (allowed || mode != AccessMode::Enforced);
+            assert_eq!(is_done, expected, "{mode}: {caller:?} sent {code}: {answer:?}");
+            // Brokers would take an error for "unchanged", and would not register.
+            let is_refused = !expected && code != code::QUERY_DATA_VERSION;
+            assert_eq!(answer.code == response::NO_PERMISSION, is_refused, "{answer:?}");
+            replica.end().await;
         }
     }
 }
@@ -50,14 +51,11 @@ async fn everybody_reads_unless_that_is_switched_off() {
         (AccessMode::Enforced, false),
     ] {
         replica.set_mode(mode, anonymous_reads).await;
-        for code in READS {
-            for caller in CALLERS {
-                let answer = replica.ask(caller, command(code, &[("topic", "T")])).await;
-                let is_refused =
-                    mode == AccessMode::Enforced && !anonymous_reads && caller.is_empty();
-                let is_denied = answer.code == response::NO_PERMISSION;
-                assert_eq!(is_denied, is_refused, "{mode} {anonymous_reads} {caller:?} {code}");
-            }
+        for (code, caller) in iproduct!(READS, CALLERS) {
+            let answer = replica.ask(caller, command(code, &[("topic", "T")])).await;
+            let is_refused = mode == AccessMode::Enforced && !anonymous_reads && caller.is_empty();
+            let is_denied = answer.code == response::NO_PERMISSION;
+            assert_eq!(is_denied, is_refused, "{mode} {anonymous_reads} {caller:?} {code}");
         }
     }
 }
