@@ -99,8 +99,7 @@ impl NameService {
         while status.wait_for(|status| status.role == Role::Leader).await.is_ok() {
             // A new leader may not have applied the last entries of the former one yet. By its tables, the slave with the
             // latest log might not be in sync.
-            let Ok(round) = self.rounds.confirm_without_limit(Instant::now() + DEADLINE).await
-            else {
+            let Ok(round) = self.rounds.confirm(Instant::now() + DEADLINE).await else {
                 sleep(FIRST_PAUSE).await;
                 continue;
             };

@@ -56,8 +56,7 @@ impl Lessor {
     async fn scan(self: &Arc<Self>) {
         let deadline = Instant::now() + SCAN_INTERVAL_MAX.max(self.timings.election_timeout_max);
         let is_leader = self.log.status().role == Role::Leader;
-        let round =
-            if is_leader { self.rounds.confirm_without_limit(deadline).await.ok() } else { None };
+        let round = if is_leader { self.rounds.confirm(deadline).await.ok() } else { None };
         let mut state = self.state.lock();
         let state = &mut *state;
         if !is_leader {

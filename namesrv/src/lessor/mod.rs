@@ -110,7 +110,7 @@ impl Lessor {
     ) -> Result<Renewed, ServiceError> {
         let _permit = self.rounds.heartbeat_limit.acquire()?;
         loop {
-            let round = self.rounds.confirm_early_without_limit(deadline, &self.published).await?;
+            let round = self.rounds.confirm_early(deadline, &self.published).await?;
             match self.renew(&round, heartbeat)? {
                 RenewalOutcome::Renewed(renewed) => return Ok(renewed),
                 RenewalOutcome::Expiring(outcome) => wait_for(outcome, deadline).await?,

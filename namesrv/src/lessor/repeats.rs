@@ -18,7 +18,7 @@ impl Lessor {
         renewals: &[StockRenewal],
         deadline: Instant,
     ) -> Result<Vec<StockRenewalAnswer>, ServiceError> {
-        let round = self.rounds.confirm_without_limit(deadline).await?;
+        let round = self.rounds.confirm(deadline).await?;
         renewals.iter().map(|renewal| self.renew_repeat(&round, renewal)).collect()
     }
 

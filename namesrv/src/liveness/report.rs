@@ -29,7 +29,7 @@ impl NameService {
     pub(crate) async fn report_disconnected(self: Arc<Self>) {
         // Every epoch that was renewed here before now began at or below the index of this round.
         loop {
-            match self.rounds.confirm_without_limit(Instant::now() + LEADER_TIMEOUT).await {
+            match self.rounds.confirm(Instant::now() + LEADER_TIMEOUT).await {
                 Ok(round) => break self.liveness.connections.lock().set_since(round.index),
                 Err(_) => sleep(PAUSE).await,
             }

@@ -68,14 +68,16 @@ impl ReadRounds {
     }
 
     /// Waits for a round that begins after this call. Returns when the published tables have reached the round's index.
+    /// The caller holds a permit of `read_limit` or `heartbeat_limit`, unless the number of such callers is bounded elsewhere.
     pub(crate) async fn confirm(&self, deadline: Instant) -> Result<Round, ServiceError> {
-        let _permit = self.read_limit.acquire()?;
-        self.confirm_without_limit(deadline).await
+        let round = self.counted(self.log.read_index(deadline, None).await)?;
+        self.remember(&round);
+        Ok(round)
     }
 
-    /// Like [`ReadRounds::confirm_without_limit`], but fails if the round confirms another replica as the leader.
+    /// Like [`ReadRounds::confirm`], but fails if the round confirms another replica as the leader.
     pub(crate) async fn confirm_as_leader(&self, deadline: Instant) -> Result<Round, ServiceError> {
-        let round = self.confirm_without_limit(deadline).await?;
+        let round = self.confirm(deadline).await?;
         if round.leader == self.status.borrow().node_id {
             Ok(round)
         } else {
@@ -83,30 +85,9 @@ impl ReadRounds {
         }
     }
 
-    /// Like [`ReadRounds::confirm`], but without the limit of reads. This is for callers whose number is bounded
-    /// elsewhere: background tasks, batches of renewals, and writes.
-    pub(crate) async fn confirm_without_limit(
-        &self,
-        deadline: Instant,
-    ) -> Result<Round, ServiceError> {
-        let round = self.counted(self.log.read_index(deadline, None).await)?;
-        self.remember(&round);
-        Ok(round)
-    }
-
-    /// Like [`ReadRounds::confirm`], but also returns when only the early tables (`routes::early`) have reached the
-    /// round's index. So the caller must read with [`PublishedTables::load_for`].
+    /// Like [`ReadRounds::confirm`], but also returns when only the early tables (`routes::early`) have
+    /// reached the round's index. So the caller must read with [`PublishedTables::load_for`].
     pub(crate) async fn confirm_early(
-        &self,
-        deadline: Instant,
-        published: &PublishedTables,
-    ) -> Result<Round, ServiceError> {
-        let _permit = self.read_limit.acquire()?;
-        self.confirm_early_without_limit(deadline, published).await
-    }
-
-    /// Like [`ReadRounds::confirm_early`], but without the limit of reads.
-    pub(crate) async fn confirm_early_without_limit(
         &self,
         deadline: Instant,
         published: &PublishedTables,

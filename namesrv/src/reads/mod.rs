@@ -248,6 +248,7 @@ impl Reads {
         self.rounds.may_answer()?;
         let mut index = 0;
         if read.consistency == Consistency::Linearizable {
+            let _permit = self.rounds.read_limit.acquire()?;
             index = match topics {
                 Some(_) => self.rounds.confirm_early(read.deadline, &self.published).await?.index,
                 None => self.rounds.confirm(read.deadline).await?.index,

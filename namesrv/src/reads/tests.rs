@@ -132,7 +132,7 @@ async fn reads_that_wait_for_a_quorum_are_bounded_and_crowd_out_no_round_of_the_
     let refused = scene.route(Consistency::Linearizable, None).await.expect("no panic");
     assert_eq!(refused.expect_err("one waits").wire().status, 429);
     let soon = Instant::now() + Duration::from_millis(1);
-    let own = scene.service.rounds.confirm_without_limit(soon).await;
+    let own = scene.service.rounds.confirm(soon).await;
     assert_eq!(own, Err(Unavailable::NoQuorum.into()), "begun, at least");
     scene.log.set_rounds(Rounds::Confirm);
     waiting.await.expect("no panic").expect("confirmed");

@@ -73,7 +73,7 @@ impl NameService {
             };
             if before.2.is_some() {
                 let patience = interval.max(self.config.timings.election_timeout_max);
-                match self.rounds.confirm_without_limit(begun + patience).await {
+                match self.rounds.confirm(begun + patience).await {
                     Ok(round) => self.lessor.note_round(&round),
                     Err(error) => tracing::debug!(%error, "a background round was not confirmed"),
                 }

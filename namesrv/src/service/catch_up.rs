@@ -20,9 +20,7 @@ impl NameService {
         let is_new = !status.borrow().initialized;
         if is_new && status.wait_for(|status| status.initialized).await.is_ok() {
             let deadline = Instant::now() + WAIT_MAX;
-            while self.rounds.confirm_without_limit(deadline).await.is_err()
-                && Instant::now() < deadline
-            {
+            while self.rounds.confirm(deadline).await.is_err() && Instant::now() < deadline {
                 sleep(PAUSE).await;
             }
         }
