@@ -48,6 +48,7 @@ pub(crate) struct ReadRounds {
     /// The start of the latest confirmed round, as 1 + the ns since `origin`. Zero means that there
     /// was none.
     latest_ns: AtomicU64,
+    latest_term: AtomicU64,
     confirmed: AtomicU64,
     failed: AtomicU64,
 }
@@ -62,6 +63,7 @@ impl ReadRounds {
             heartbeat_limit: ConcurrencyLimit::new(waiting_max, "heartbeats waiting for a quorum"),
             origin: Instant::now(),
             latest_ns: AtomicU64::new(0),
+            latest_term: AtomicU64::new(0),
             confirmed: AtomicU64::new(0),
             failed: AtomicU64::new(0),
         }
@@ -100,11 +102,19 @@ impl ReadRounds {
         Ok(round)
     }
 
+    /// Returns the present term when the published tables hold all that earlier leaders wrote. This takes one round in a term.
+    pub(crate) async fn caught_up_term(&self, deadline: Instant) -> Result<Term, ServiceError> {
+        let term = self.latest_term.load(Ordering::Acquire);
+        let is_current = term >= self.status.borrow().term;
+        Ok(if is_current { term } else { self.confirm_as_leader(deadline).await?.term })
+    }
+
     /// Remembers a round whose index this replica has applied.
     fn remember(&self, round: &Round) {
         let since_origin = round.started.saturating_duration_since(self.origin);
         let ns = u64::try_from(since_origin.as_nanos()).unwrap_or(u64::MAX - 1) + 1;
         self.latest_ns.fetch_max(ns, Ordering::Relaxed);
+        self.latest_term.fetch_max(round.term, Ordering::Release);
     }
 
     fn counted(&self, round: Result<Round, ReadError>) -> Result<Round, ServiceError> {

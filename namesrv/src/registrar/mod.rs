@@ -48,7 +48,9 @@ impl NameService {
     ) -> Result<Compared, ServiceError> {
         self.check_registration(register)?;
         let _guard = self.registering.lock(&register.key, deadline).await?;
-        // A proposal needs no read-index round, because it is checked again when it is applied. An answer without a
+        // Only the leader leaves out deleted topics, so it must know of every deletion by another leader.
+        let term = self.rounds.caught_up_term(deadline).await?;
+        // A proposal needs no further round, because it is checked again when it is applied. An answer without a
         // proposal needs a round first, which confirms that this replica leads and that its tables are up to date.
         let mut confirmed: Option<Round> = None;
         for _ in 0..TRIES_MAX {
@@ -91,7 +93,7 @@ impl NameService {
             let is_successor = former.is_some() && command.claim.is_some();
             let command = RouteCommand::Register(command);
             let Applied { index, outcome } =
-                self.proposals.propose(caller, command, None, deadline).await?;
+                self.proposals.propose(caller, command, Some(term), deadline).await?;
             match outcome {
                 RouteOutcome::Registered { epoch, new_epoch, changed, master } => {
                     if new_epoch {
@@ -147,7 +149,7 @@ impl NameService {
             drop(view);
             let command = RouteCommand::Patch(patch.clone());
             let Applied { index, outcome } =
-                self.proposals.propose(caller, command, None, deadline).await?;
+                self.proposals.propose(caller, command, Some(round.term), deadline).await?;
             return match outcome {
                 RouteOutcome::Registered { epoch, .. } => {
                     self.lessor.renew_after_write(&patch.key, epoch, deadline).await?;

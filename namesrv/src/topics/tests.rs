@@ -15,8 +15,8 @@ use crate::answers::{QueueChange, TopicChange, TopicChanged};
 use crate::config::NodeConfig;
 use crate::errors::ServiceError;
 use crate::fake_log::{
-    Decision, FakeLog, Proposals, Scene, master, put_kv, queues, registration, secrets_key_file,
-    unregistration,
+    Decision, FakeLog, Proposals, Rounds, Scene, master, put_kv, queues, registration,
+    secrets_key_file, unregistration,
 };
 use crate::routes::command::{Protocol, Register, RouteCommand};
 
@@ -331,4 +331,18 @@ async fn a_pending_row_that_is_proposed_late_replaces_no_newer_one_and_the_calle
     let missing = &changed.expect("deleted from the routes").missing[0];
     assert_eq!(missing.broker, "away");
     assert!(missing.reason.contains("repeat the change"), "{missing:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_leader_compares_no_registration_before_it_knows_the_former_leaders_deletions() {
+    let scene = Scene::new();
+    scene.register(registration("b", 1, &[])).await.expect("registered in term 1");
+    scene.log.set_rounds(Rounds::Hold);
+    scene.log.begin_term(3, 1);
+    let registering = tokio::spawn(scene.register(registration("a", 1, &["T", "U"])));
+    tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+    scene.log.apply(put_kv(PENDING_TOPICS, "T", r#"{"a":{"delete":2}}"#));
+    scene.log.set_rounds(Rounds::Confirm);
+    registering.await.expect("no panic").expect("registered");
+    assert_eq!((scene.is_routed("T"), scene.is_routed("U")), (false, true));
 }
