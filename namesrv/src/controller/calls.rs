@@ -271,7 +271,7 @@ impl LockedGroup<'_> {
         };
         let id = id.or_else(|| successor(group, evidence)).ok_or_else(nobody)?;
         group.require_members([&id]).map_err(|why| refused(self.name, why))?;
-        if !evidence.is_alive(group, id) {
+        if !evidence.of(group, id).is_some_and(|of| of.is_recent() || (force && of.is_alive())) {
             return Err(refused(self.name, GroupRefusal::NotAlive(id)));
         }
         let needs_force = may_lack_messages(group, evidence, id);

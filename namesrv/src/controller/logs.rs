@@ -78,11 +78,14 @@ impl GroupEvidence {
     /// The latest log that any member has copied from the master's former processes. The present epoch is left out,
     /// because a slave's last heartbeat may be newer than the master's.
     fn copied_before_restart(&self, group: &Group) -> Option<Progress> {
-        let restarts = group.elections.windows(2).rev().take_while(|pair| {
-            pair[0].master == pair[1].master && pair[1].cause == ElectionCause::Restarted
+        let succession = group.elections.windows(2).rfind(|pair| {
+            pair[0].master != pair[1].master || pair[1].cause != ElectionCause::Restarted
         });
-        let epochs = restarts.last()?[0].master_epoch..group.master_epoch;
-        let logs = group.members.keys().filter_map(|id| self.reported_log(group, *id));
-        logs.filter(|log| epochs.contains(&log.epoch)).max()
+        // Many restarts push the master's first election out of the history. Then all earlier epochs count.
+        let oldest = group.elections.first().filter(|of| of.cause != ElectionCause::Restarted);
+        let since = succession.map(|pair| &pair[1]).or(oldest).map_or(0, |of| of.master_epoch);
+        let heard = group.members.keys().filter_map(|id| self.of(group, *id));
+        let logs = heard.filter_map(|heard| heard.beat.progress.or(heard.before_start));
+        logs.filter(|log| (since..group.master_epoch).contains(&log.epoch)).max()
     }
 }

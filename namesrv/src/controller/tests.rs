@@ -59,6 +59,10 @@ fn group() -> Group {
     changes.fold(None, after).expect("a group")
 }
 
+fn after(group: &Group, change: GroupChange) -> Group {
+    Group::after(Some(group), (2, "C", &change), None).expect("it fits").expect("a group")
+}
+
 fn lone_leader_of_a_pair() -> Scene {
     let scene = Scene::new();
     scene.log.set_status(|status| status.members.truncate(1));
@@ -161,9 +165,7 @@ fn a_preferred_member_takes_over_when_it_is_in_sync_and_has_stayed() {
 fn a_group_whose_brokers_know_a_later_epoch_elects_nobody_by_what_it_knew() {
     let group = group();
     let evidence = judged(&group, vec![heard(1, 10), heard(2, 0)], 60, None);
-    let change = next_change(&group, &evidence, 7, None).expect("a change");
-    let adopted =
-        Group::after(Some(&group), (2, "C", &change), None).expect("it fits").expect("a group");
+    let adopted = after(&group, next_change(&group, &evidence, 7, None).expect("a change"));
     assert_eq!((&adopted.mastership, adopted.master_epoch), (&Mastership::Unknown, 7));
     assert_eq!(next_change(&adopted, &evidence, 7, Some(2)), None);
     let awaiting = Group { mastership: Mastership::Awaited("a:2".into()), ..adopted };
@@ -226,12 +228,11 @@ fn a_slave_that_returns_with_less_of_its_log_is_not_elected() {
 #[test]
 fn the_recorded_logs_outlast_the_heartbeats_and_allow_what_a_slave_must_cut() {
     let with = |id, length| reporting(id, 1, Some(length));
-    let after = |group: &Group, change| Group::after(Some(group), (2, "C", &change), None);
     let record = |group: &Group, all: &[Heard]| {
         GroupEvidence::new(group, all.to_vec()).next_record(group, true)
     };
     let first = record(&group(), &[with(1, 90), with(2, 95), with(3, 80), with(4, 0)]).unwrap();
-    let group = after(&group(), first.clone()).unwrap().unwrap();
+    let group = after(&group(), first.clone());
     assert_eq!(group.logs, [(1, log(90)), (2, log(90)), (3, log(80))].into());
     assert_eq!(record(&group, &[heard(1, 0), heard(2, 0)]), None, "growth alone can wait");
     for slave in [closed(2, 0), Heard { before_start: Some(log(100)), ..with(2, 95) }] {
@@ -241,7 +242,7 @@ fn the_recorded_logs_outlast_the_heartbeats_and_allow_what_a_slave_must_cut() {
     assert!(record(&group, &[reporting(1, 2, Some(90))]).is_some(), "a new epoch cannot wait");
     assert!(GroupEvidence::new(&group, [reporting(1, 2, Some(0))]).has_lost_messages(&group, 1));
     let idle = record(&group, &[reporting(1, 2, Some(95)), closed(2, 0), closed(4, 0)]).unwrap();
-    let logs = after(&group, idle).unwrap().unwrap().logs;
+    let logs = after(&group, idle).logs;
     assert_eq!((logs[&2], logs.get(&4)), (log(95), None), "an older epoch counts only in sync");
     let evidence = GroupEvidence::new(&group, [with(1, 90), with(2, 89)]);
     assert_eq!([1, 2, 3].map(|id| evidence.former_length(&group, id)), [None, Some(90), Some(80)]);
@@ -260,10 +261,9 @@ fn the_recorded_logs_outlast_the_heartbeats_and_allow_what_a_slave_must_cut() {
         assert_eq!(election(&group, reports).is_some(), is_elected, "{why}");
     }
     for (cause, kept) in [(ElectionCause::Gone, Some(&log(80))), (ElectionCause::Forced, None)] {
-        let elect = GroupChange::Elect { id: 3, former_epoch: 1, cause };
-        let elected = after(&group, elect).unwrap().unwrap();
+        let elected = after(&group, GroupChange::Elect { id: 3, former_epoch: 1, cause });
         assert_eq!(elected.logs.values().max(), kept);
-        assert!(after(&elected, first.clone()).is_err(), "the record belongs to the former master");
+        assert!(Group::after(Some(&elected), (3, "C", &first), None).is_err(), "a former epoch");
     }
 }
 
@@ -278,11 +278,17 @@ fn without_a_record_a_restarted_master_must_have_what_was_copied_from_it() {
         (1, Forced, (-1, 0), (1, 50), false, "an operator has accepted the loss"),
         (2, Restarted, (1, 49), (1, 50), false, "it was a slave in that epoch"),
     ] {
-        let elect = GroupChange::Elect { id, former_epoch: 1, cause };
-        let group = Group::after(Some(&group()), (2, "C", &elect), None).unwrap().unwrap();
+        let group = after(&group(), GroupChange::Elect { id, former_epoch: 1, cause });
         let heard = [reporting(id, own.0, Some(own.1)), reporting(4, other.0, Some(other.1))];
         let evidence = GroupEvidence::new(&group, heard);
         assert_eq!(evidence.has_lost_messages(&group, id), has_lost, "{why}");
+    }
+    let (mut group, starting) =
+        (group(), Heard { before_start: Some(log(50)), ..reporting(4, 1, None) });
+    let evidence = GroupEvidence::new(&group, [reporting(1, -1, Some(0)), starting]);
+    for former_epoch in 1..20 {
+        group = after(&group, GroupChange::Elect { id: 1, former_epoch, cause: Restarted });
+        assert!(evidence.has_lost_messages(&group, 1), "neither one's restarts end the check");
     }
 }
 
@@ -497,6 +503,17 @@ async fn an_awaited_master_whose_log_is_in_doubt_is_elected_only_by_force() {
         let answer = caller.call_group::<GroupState>((None, "a".into()), call, scene.deadline());
         let cause = answer.await.ok().map(|state| state.group.elections[1].cause);
         assert_eq!(cause, force.then_some(ElectionCause::Forced));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slave_that_was_silent_for_half_its_timeout_is_elected_only_by_force() {
+    let scene = lone_leader_of_a_pair();
+    sleep(310 * SECOND).await;
+    for force in [false, true] {
+        let (caller, call) = (scene.operator(), GroupCall::Elect { id: Some(2), force });
+        let answer = caller.call_group::<GroupState>((None, "a".into()), call, scene.deadline());
+        assert_eq!(answer.await.is_ok(), force);
     }
 }
 
