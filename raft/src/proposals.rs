@@ -135,58 +135,43 @@ impl<M: Machine> Replica<M> {
 impl Core {
     /// Proposes an encoded command and waits until it is applied, or until this replica cannot learn its outcome any
     /// more. Returns the encoded outcome.
-    pub(crate) fn propose(
+    fn propose(
         &self,
         command: Vec<u8>,
         takes_long: bool,
         term: Option<Term>,
     ) -> BoxFuture<'_, Proposed<Bytes>> {
+        let (command, mut attempts) = (Payload(Bytes::from(command)), 0);
         Box::pin(async move {
-            match self.write_confirmed(Payload(Bytes::from(command)), takes_long, term).await {
-                Some(Ok(written)) => {
-                    Ok(Applied { index: written.log_id.index(), outcome: written.response.0 })
+            loop {
+                let (answer, answered) = oneshot::channel();
+                let proposal = Proposal { command: command.clone(), takes_long, term, answer };
+                self.next_batch.send(proposal).await.map_err(|_| ProposeError::Unknown)?;
+                let refusal = match answered.await {
+                    Ok(Ok(done)) => {
+                        return Ok(Applied {
+                            index: done.log_id.index(),
+                            outcome: done.response.0,
+                        });
+                    }
+                    Ok(Err(ClientWriteError::ForwardToLeader(refusal))) => refusal,
+                    // The entry was cut from this log, or openraft has stopped. Another replica may have the entry.
+                    Ok(Err(_)) | Err(_) => return Err(ProposeError::Unknown),
+                };
+                attempts += 1;
+                // No quorum has confirmed the leader lately, because it is new, was cut off briefly, or is far away.
+                if refusal.reason == ForwardReason::LeaseExpired && attempts < ATTEMPTS_MAX {
+                    let is_busy = self.store.log.large_entries().are_in_flight();
+                    let patience = if is_busy { LONG_HOLD_MAX } else { self.round_timeout() };
+                    if rounds::confirm_with_retries(self, Instant::now() + patience).await.is_ok() {
+                        continue;
+                    }
                 }
-                Some(Err(ClientWriteError::ForwardToLeader(forward))) => {
-                    // This replica may lead a later term than that of the command.
-                    let leader = forward.leader_id.filter(|leader| *leader != self.node_id());
-                    Err(ProposeError::NotLeader { leader })
-                }
-                // The entry was cut from this log, or openraft has stopped. Another replica may have the entry.
-                Some(Err(_)) | None => Err(ProposeError::Unknown),
+                // This replica may lead a later term than that of the command.
+                let leader = refusal.leader_id.filter(|leader| *leader != self.node_id());
+                return Err(ProposeError::NotLeader { leader });
             }
         })
-    }
-
-    /// Proposes a command. If openraft refuses it because no quorum has confirmed the leader lately, this waits for a
-    /// read-index round and tries again. That happens if the leader is new, was cut off briefly, or is far away.
-    /// `None` means that this replica has stopped.
-    async fn write_confirmed(
-        &self,
-        command: Payload,
-        takes_long: bool,
-        term: Option<Term>,
-    ) -> Option<Written> {
-        let mut attempts = 0;
-        loop {
-            let (answer, answered) = oneshot::channel();
-            let proposal = Proposal { command: command.clone(), takes_long, term, answer };
-            self.next_batch.send(proposal).await.ok()?;
-            let written = answered.await.ok()?;
-            attempts += 1;
-            let is_unconfirmed = matches!(
-                &written,
-                Err(ClientWriteError::ForwardToLeader(forward))
-                    if forward.reason == ForwardReason::LeaseExpired
-            );
-            if !is_unconfirmed || attempts == ATTEMPTS_MAX {
-                return Some(written);
-            }
-            let is_busy = self.store.log.large_entries().are_in_flight();
-            let patience = if is_busy { LONG_HOLD_MAX } else { self.round_timeout() };
-            if rounds::confirm_with_retries(self, Instant::now() + patience).await.is_err() {
-                return Some(written);
-            }
-        }
     }
 }
 
