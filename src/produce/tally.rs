@@ -201,9 +201,8 @@ mod tests {
             shown.starts_with("t: 2 sent, 2 failed, 1 of unknown outcome, 4 not tried in 2"),
             "{shown}"
         );
-        assert!(shown.contains("(1 sent/s, 1 retried)"), "{shown}");
-        assert!(shown.contains("p50 2.0"), "{shown}");
-        assert!(shown.contains("2 x not sent"), "{shown}");
+        let parts = ["(1 sent/s, 1 retried)", "p50 2.0", "2 x not sent"];
+        signpost_testkit::assert_contains(&shown, &parts);
         let json = serde_json::to_value(&report).expect("JSON");
         assert_eq!((&json["notTried"], &json["sent"]), (&4.into(), &2.into()));
     }

@@ -94,10 +94,7 @@ mod tests {
         let begins = SystemTime::UNIX_EPOCH + Duration::from_secs(1_800_000_000);
         let told = |now| too_early("replica 2", Some(begins), now);
         let early = told(begins - Duration::from_secs(1)).expect("a notice");
-        assert!(
-            early.contains("not valid before 2027-01-15") && early.contains("08:00"),
-            "{early}"
-        );
+        signpost_testkit::assert_contains(&early, &["not valid before 2027-01-15", "08:00"]);
         assert_eq!(told(begins), None);
     }
 

@@ -33,9 +33,8 @@ async fn a_wiped_replica_cannot_vote_away_what_was_acknowledged() {
     assert_eq!(refused.ended().await.code(), Some(CANNOT_GO_ON), "{}", refused.log());
     let log = cluster.log(wiped);
     let last = log.lines().last().unwrap_or_default();
-    for word in [&format!("signpost cluster remove {wiped}"), "--join", "cluster add", "promote"] {
-        assert!(last.contains(word), "{word}: {last}");
-    }
+    let parts = [&format!("signpost cluster remove {wiped}"), "--join", "cluster add", "promote"];
+    signpost_testkit::assert_contains(&last, &parts);
     // Its vote and the third's would have been a majority without the registration.
     throughout(MANY_ELECTIONS, async || {
         let status = cluster.status(behind).await.expect("it is up");

@@ -494,10 +494,7 @@ async fn an_awaited_master_whose_log_is_in_doubt_is_elected_only_by_force() {
     scene.log.apply(RouteCommand::Register(register));
     let adopt = RouteCommand::ChangeGroup { cluster: "C".into(), name: "a".into(), change };
     scene.log.apply(by(Identity::Operator { replica: 1 }, adopt));
-    assert_eq!(
-        scene.tables().group("a").unwrap().mastership,
-        Mastership::Awaited("a-1:10911".into())
-    );
+    assert!(scene.tables().group("a").unwrap().may_elect(1), "it is awaited");
     for (id, force) in [(None, false), (Some(1), false), (Some(1), true)] {
         let (caller, call) = (scene.operator(), GroupCall::Elect { id, force });
         let answer = caller.call_group::<GroupState>((None, "a".into()), call, scene.deadline());

@@ -109,9 +109,8 @@ async fn the_log_names_who_has_changed_the_members() {
     let add = api.request(r#"POST /v1/cluster/members {"id":4,"peer":"peer-4:7876"}"#);
     assert_eq!(add.bearer(&token_of("admin")).send().await.status, 200);
     let [line] = &log.lines("the cluster was changed")[..] else { panic!("one line is expected") };
-    for part in ["role=admin", "POST /v1/cluster/members", "add replica 4 at peer-4:7876"] {
-        assert!(line.contains(part), "{part}: {line}");
-    }
+    let parts = ["role=admin", "POST /v1/cluster/members", "add replica 4 at peer-4:7876"];
+    signpost_testkit::assert_contains(&line, &parts);
 }
 
 #[tokio::test]

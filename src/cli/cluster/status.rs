@@ -226,11 +226,8 @@ mod tests {
             let report = judge(vec![alone(1, "a"), other]);
             assert!(!report.ok);
             assert_eq!(report.leaders().len(), 2);
-            let shown = report_table(&report);
-            assert!(
-                shown.contains("belong to different clusters:\n  a: replica 1\n  b: "),
-                "{shown}"
-            );
+            let expected = "belong to different clusters:\n  a: replica 1\n  b: ";
+            signpost_testkit::assert_contains(&report_table(&report), &[expected]);
         }
     }
 
