@@ -143,17 +143,12 @@ impl Core {
     ) -> BoxFuture<'_, Proposed<Bytes>> {
         let (command, mut attempts) = (Payload(Bytes::from(command)), 0);
         Box::pin(async move {
-            loop {
+            let written = loop {
                 let (answer, answered) = oneshot::channel();
                 let proposal = Proposal { command: command.clone(), takes_long, term, answer };
                 self.next_batch.send(proposal).await.map_err(|_| ProposeError::Unknown)?;
                 let refusal = match answered.await {
-                    Ok(Ok(done)) => {
-                        return Ok(Applied {
-                            index: done.log_id.index(),
-                            outcome: done.response.0,
-                        });
-                    }
+                    Ok(Ok(written)) => break written,
                     Ok(Err(ClientWriteError::ForwardToLeader(refusal))) => refusal,
                     // The entry was cut from this log, or openraft has stopped. Another replica may have the entry.
                     Ok(Err(_)) | Err(_) => return Err(ProposeError::Unknown),
@@ -170,7 +165,8 @@ impl Core {
                 // This replica may lead a later term than that of the command.
                 let leader = refusal.leader_id.filter(|leader| *leader != self.node_id());
                 return Err(ProposeError::NotLeader { leader });
-            }
+            };
+            Ok(Applied { index: written.log_id.index(), outcome: written.response.0 })
         })
     }
 }
