@@ -1,14 +1,16 @@
 //! Encodes what goes to the disk and to other replicas. Only this file uses bincode.
 //!
-//! Integers have a fixed width, and additional bytes at the end are refused. Only slices are decoded, and only up to a
-//! limit: when bincode 1.3 reads from a stream, it allocates as much memory as a length prefix claims.
+//! Integers have a fixed width, and additional bytes at the end are refused. Only slices are decoded, whose size the
+//! callers limit. When bincode 1.3 reads from a stream, it allocates as much memory as a length prefix claims.
 
 use bincode::Options;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// The largest record that is encoded or decoded.
+/// The largest record that is encoded.
 pub const RECORD_BYTES_MAX: u64 = 64 * 1024 * 1024;
+/// The largest command. The rest of a record is for the log entry and the append request around it.
+pub const COMMAND_BYTES_MAX: u64 = RECORD_BYTES_MAX - 1024;
 
 /// Why bytes were refused, or a value could not be encoded.
 #[derive(Debug, thiserror::Error)]
@@ -44,7 +46,7 @@ pub fn encode_into<T: Serialize + ?Sized>(
 /// Decodes one value from exactly these bytes.
 ///
 /// # Errors
-/// When they are truncated, damaged or too large, or when more bytes follow.
+/// When they are truncated or damaged, or when more bytes follow.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
     Ok(options().deserialize(bytes)?)
 }

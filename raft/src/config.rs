@@ -119,7 +119,7 @@ impl Config {
             // Openraft also takes this as the time for an answer. `leadership::send_heartbeats` sends the heartbeats.
             heartbeat_interval: ms(answer_timeout(self.election_timeout_min)),
             enable_heartbeat: false,
-            // This time is for the whole transfer, in which the other replica syncs each chunk.
+            // This time is for the whole transfer and the installation.
             install_snapshot_timeout: 120_000,
             snapshot_policy: openraft::SnapshotPolicy::LogsSinceLast(self.snapshot_every_entries),
             max_in_snapshot_log_to_keep: self.log_keep_entries,

@@ -34,6 +34,9 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often a change that is not possible yet is tried again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
+/// How often a replica looks for an interrupted change of the voters.
+const FINISH_INTERVAL: Duration = Duration::from_secs(1);
+
 /// Why an operator's request was not carried out.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum MemberError {
@@ -109,8 +112,7 @@ impl RunningReplica {
             let change = ChangeMembers::SetNodes([(id, peer)].into());
             return self.change(guard.log_id, change, deadline).await;
         }
-        // It may know this cluster although it is no member: a leader that was deposed before the change was committed
-        // has added it.
+        // A non-member may know this cluster, if a deposed leader has added it without committing the change.
         let ours = self.core.identity().info().cluster;
         if info.cluster.is_some() && (info.was_member || info.cluster != ours) {
             return refused(format!(
@@ -164,7 +166,7 @@ impl RunningReplica {
     pub async fn remove(&self, id: NodeId, deadline: Instant) -> Result<Index, MemberError> {
         let guard @ MembershipGuard { members, .. } = &self.begin_change(deadline).await?;
         let Some(member) = members.iter().find(|member| member.id == id) else {
-            // By these words, here and above, clients know that repeating the call is useless.
+            // Clients match this text, here and in `promote`, to stop retrying.
             return refused(format!("replica {id} is no member"));
         };
         let ids = BTreeSet::from([id]);
@@ -225,6 +227,20 @@ impl RunningReplica {
         make_snapshot(&self.core, deadline).await
     }
 
+    /// A change of the voters takes two entries, and openraft proposes the second only while the caller waits. Between
+    /// them, a quorum needs a majority of the old voters and one of the new. So the leader finishes what was interrupted.
+    pub(crate) async fn finish_interrupted_changes(self) {
+        let metrics = self.core.raft.metrics();
+        loop {
+            sleep(FINISH_INTERVAL).await;
+            if metrics.borrow_watched().membership_config.membership().get_joint_config().len() > 1
+            {
+                // This fails on a follower, and without a quorum.
+                let _ = self.begin_change(Instant::now() + PROBE_TIMEOUT).await;
+            }
+        }
+    }
+
     /// Waits until no other change is in progress, and until this leader has committed an entry of its own term.
     /// Before that it may know an older membership than its predecessor.
     async fn begin_change(&self, deadline: Instant) -> Result<MembershipGuard<'_>, MemberError> {
@@ -247,7 +263,7 @@ impl RunningReplica {
                 self.check_leads()?;
                 pause(deadline).await?;
             } else if latest.membership().get_joint_config().len() > 1 {
-                // A former leader has begun a change of the voters. It is finished first.
+                // An earlier change of the voters was interrupted. It is finished first.
                 self.change(log_id, ChangeMembers::SetNodes(BTreeMap::new()), deadline).await?;
             } else {
                 return Ok(MembershipGuard { members: members_of(&latest), log_id, _lock: lock });
@@ -306,13 +322,14 @@ impl RunningReplica {
         change: ChangeMembers<NodeId, Peer>,
         deadline: Instant,
     ) -> Result<Index, MemberError> {
+        let begun = || MemberError::Unknown("the next leader may still finish it".into());
         loop {
             let unchanged = Precondition::LastMembershipLogId { last_membership_log_id: checked };
             let changing = self.core.raft.change_membership_if(change.clone(), false, [unchanged]);
             let error = match timeout_at(deadline, changing).await {
                 Ok(Ok(ClientWriteResponse { log_id, .. })) => return Ok(log_id.index()),
                 Ok(Err(RaftError::APIError(error))) => error,
-                Ok(Err(RaftError::Fatal(_))) => return Err(MemberError::Stopped),
+                Ok(Err(RaftError::Fatal(_))) => return Err(begun()),
                 Err(_) => return Err(MemberError::Unknown("no quorum took it in time".into())),
             };
             match error {
@@ -325,9 +342,8 @@ impl RunningReplica {
                     );
                 }
                 // A change of the voters takes two entries, and the error may be that of the second one.
-                _ if *self.latest_membership().await?.0.log_id() != checked => {
-                    let why = "it may have been begun, and then the next leader ends it";
-                    return Err(MemberError::Unknown(why.into()));
+                _ if !self.latest_membership().await.is_ok_and(|of| *of.0.log_id() == checked) => {
+                    return Err(begun());
                 }
                 // This replica was elected again, and has committed no entry of its new term yet.
                 ClientWriteError::ChangeMembershipError(UncommittedLeaderLog(_)) => {

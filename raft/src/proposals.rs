@@ -74,14 +74,6 @@ pub enum ProposeError {
     Unknown,
 }
 
-impl ProposeError {
-    /// Whether the command surely was not and will not be applied.
-    #[must_use]
-    pub fn is_definite(&self) -> bool {
-        !matches!(self, ProposeError::Unknown)
-    }
-}
-
 impl<M: Machine> Replica<M> {
     /// Proposes a command. Returns when it is applied and published on this replica.
     ///
@@ -122,6 +114,9 @@ impl<M: Machine> Replica<M> {
     ) -> Proposed<M::Outcome> {
         let encoded =
             codec::encode(&command).map_err(|error| ProposeError::TooLarge(error.to_string()))?;
+        if encoded.len() as u64 > codec::COMMAND_BYTES_MAX {
+            return Err(ProposeError::TooLarge(format!("it has {} bytes", encoded.len())));
+        }
         let takes_long = (self.takes_long)(&command);
         let Applied { index, outcome } = self.core.propose(encoded, takes_long, term).await?;
         let outcome = codec::decode(&outcome).map_err(|error| {

@@ -206,6 +206,7 @@ fn start(
         core.spawn(leadership::send_heartbeats(core.clone()));
         core.spawn(ping::ping_members(core.clone()));
         core.spawn(compaction::limit_log_bytes(core.clone()));
+        core.spawn(RunningReplica { core: core.clone() }.finish_interrupted_changes());
         Ok(RunningReplica { core })
     })
 }

@@ -252,11 +252,8 @@ pub(crate) async fn watch_machine(core: Arc<Core>) {
     }
 }
 
-/// Why openraft or the machine has ended.
+/// Why openraft or the machine has ended, unless the disk has failed: `stop_for` checks that.
 async fn why_ended(core: &Core) -> StopReason {
-    if let Some(error) = core.store.failure() {
-        return StopReason::untrusted_data(&error);
-    }
     if core.store.has_ended() {
         return StopReason::Panicked;
     }

@@ -25,7 +25,7 @@ use crate::log::{CallError, Role, removed};
 /// Do not change this text: replicas of different releases recognize the error by it.
 pub(super) const UNREADABLE_CALL: &str = "the forwarded call is wrong";
 
-/// A tenth of the remaining time, but at most this, is reserved for the reply. The other replica's deadline is earlier
+/// The reply gets a tenth of the remaining time, up to this limit. The other replica's deadline is earlier
 /// by that time. So if it times out, its error arrives before this replica gives up.
 const REPLY_MARGIN_MAX: Duration = Duration::from_millis(100);
 
@@ -91,7 +91,7 @@ impl NameService {
                 CallError::Unknown(why) => {
                     ServiceError::unknown(format!("the leader did not answer: {why}"))
                 }
-                CallError::Removed { .. } => removed(&self.log.status()),
+                CallError::Removed => removed(&self.log.status()),
             })
         })
     }

@@ -24,7 +24,7 @@ pub(crate) use self::fail_stop::FailStopDisk;
 pub enum Table {
     /// Log entries, keyed by their index (8 bytes, big-endian).
     Log = 0,
-    /// Single records: vote, committed, purged, snapshot pointer, identity.
+    /// Single records: vote, purged, snapshot pointer, identity.
     Meta = 1,
     /// Snapshot chunks, keyed by snapshot number and chunk number (8 + 4 bytes, big-endian).
     Chunk = 2,
@@ -36,7 +36,7 @@ impl Table {
 }
 
 /// The largest value that [`Disk::put`] takes, in bytes. With larger ones, sled would not synchronise all of its pages
-/// (`disk/sled.rs`).
+/// (`disk/sled/database.rs`).
 pub const VALUE_BYTES_MAX: usize = 16 * 1024;
 
 /// The largest mark, in bytes.

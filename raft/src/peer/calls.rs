@@ -58,11 +58,8 @@ pub enum CallError {
     #[error("the call was sent and not answered: {0}")]
     Unknown(String),
     /// The other replica says that this replica was removed from the cluster.
-    #[error("this replica was removed from the cluster at log index {membership_index}")]
-    Removed {
-        /// The log index of the membership without this replica.
-        membership_index: u64,
-    },
+    #[error("this replica was removed from the cluster")]
+    Removed,
 }
 
 /// Answers the application's calls from other replicas.
@@ -116,7 +113,7 @@ impl RunningReplica {
                 if !self.core.status.borrow().removed {
                     lifecycle::set_removed(&self.core, membership_index).await;
                 }
-                Err(CallError::Removed { membership_index })
+                Err(CallError::Removed)
             }
             PeerResponse::Failed(why) => not_sent(why),
             _ => Err(CallError::Unknown("the other replica answered something else".into())),
@@ -226,7 +223,8 @@ async fn exchange(
     let mut buffered = 0;
     let mut next = Some(first);
     loop {
-        if let Some(call) = next.take() {
+        // A call that was given up is not sent. On a slow link, retries would otherwise pile up here.
+        if let Some(call) = next.take().filter(|call| !call.answer.is_closed()) {
             if call.min_version > frames.version() {
                 let why = "the other replica runs an earlier release that lacks this request";
                 call.answer.send(Err(CallError::NotSent(why.into()))).ok();

@@ -40,7 +40,7 @@ pub(crate) enum PeerRequest {
     Call(Bytes),
     /// Asks for a sign that the other replica is there.
     Ping,
-    /// The sender finds that the process of the leader with this vote has ended, and asks for a second finding.
+    /// The sender believes that this leader's process has ended, and asks whether the receiver agrees.
     LeaderGone { vote: Vote },
 }
 
@@ -83,7 +83,7 @@ pub(crate) enum PeerResponse {
     Pong,
     /// This replica has too many calls in progress.
     Overloaded,
-    /// This replica cannot answer, because openraft has stopped or its disk has failed.
+    /// This replica cannot answer, because openraft has stopped or its disk has failed. A `Call` was not executed.
     Failed(String),
     /// To `LeaderGone`: this replica finds the same. `last` is the last entry of its log.
     LeaderGone { last: Option<LogId> },

@@ -33,7 +33,7 @@ const LENGTH_BYTES: usize = 4;
 const PIECE_BYTES_MAX: usize = BODY_BYTES_MAX - HEAD_BYTES;
 const PARTS_MAX: u32 = (RECORD_BYTES_MAX / PIECE_BYTES_MAX as u64 + 1) as u32;
 
-/// Rows read at once: at most 2 MiB.
+/// Rows read at once: at most 1 MiB.
 const PAGE_ROWS: usize = 64;
 
 /// Puts successive entries, and returns how many bytes they take.

@@ -181,11 +181,4 @@ async fn flush(mut state: FlushState, mut received: mpsc::UnboundedReceiver<Flus
         // Under load a request is always waiting, so the timeout above never fires. The syncs that are due run here.
         state.catch_up(Instant::now()).await;
     }
-    // The last handle is gone.
-    if state.sync_at.is_some() {
-        let _ = state.sync().await;
-    }
-    if state.sync_mark_at.is_some() {
-        let _ = state.sync_mark().await;
-    }
 }

@@ -15,7 +15,7 @@ use crate::machine::Index;
 /// One applied command.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JournalRecord {
-    /// Its log index. A restart applies again what lies behind the snapshot, so an index may come
+    /// Its log index. A restart applies again what follows the snapshot, so an index may come
     /// more than once; with the same contents each time.
     pub index: Index,
     /// The command, encoded ([`codec::decode`]).

@@ -129,6 +129,16 @@ impl LogStore {
         Ok(log)
     }
 
+    /// Removes a deposed leader's uncommitted entries, if the snapshot has a higher index but an earlier term. Log ids
+    /// compare by term first, so the log would seem to reach beyond the snapshot.
+    pub(super) async fn truncate_replaced(&mut self, snapshot: Option<LogId>) -> io::Result<()> {
+        let LogContents { purged, committed, last, .. } = *self.log.contents.lock();
+        if last > snapshot && next_index(last.as_ref()) < next_index(snapshot.as_ref()) {
+            self.truncate_after(committed.max(purged)).await?;
+        }
+        Ok(())
+    }
+
     /// Writes a vote, which the next sync makes durable.
     pub(super) fn put_vote(&self, vote: &Vote) -> io::Result<()> {
         self.log.write_out()?;
@@ -286,6 +296,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         if self.log.contents.lock().purged.is_some_and(|purged| purged >= upto) {
             return Ok(());
         }
+        self.truncate_replaced(Some(upto)).await?;
         // First this record is written. The purged rows are removed later.
         let record = || put_meta(&*self.log.disk, Meta::Purged, &DiskLogId::from(&upto));
         let is_busy = self.large_entries().are_in_flight() || self.log.disk.is_behind();

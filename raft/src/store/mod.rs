@@ -72,7 +72,8 @@ impl Store {
         let sweeper = Sweeper::start(disk.clone());
         let snapshots = SnapshotStore::open(&disk, &flusher, &sweeper)?;
         log.check_against_snapshot(snapshots.last_log_id())?;
-        let log = LogStore::new(log, flusher.clone(), sweeper)?;
+        let mut log = LogStore::new(log, flusher.clone(), sweeper)?;
+        log.truncate_replaced(snapshots.last_log_id()).await?;
         let identity = IdentityStore::open(&disk, &flusher, fresh_disk_id).await?;
         Ok(Store { log, snapshots, identity, disk })
     }

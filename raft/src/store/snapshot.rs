@@ -7,7 +7,7 @@
 //!
 //! Between replicas it travels as its [`SnapshotHeader`] and its chunks in order: the sender reads
 //! them by number ([`SnapshotData::chunk`]), the receiver puts them on its own disk one by one
-//! ([`SnapshotWriter`]). Neither ever holds more than one in memory.
+//! ([`SnapshotWriter`]). Each side handles one chunk at a time.
 
 use std::io;
 use std::sync::Arc;
@@ -43,7 +43,7 @@ const SNAPSHOT_BYTES_MAX: u64 = 16 * 1024 * 1024 * 1024;
 /// write-ahead log, and log entries would wait for sled.
 const CHUNK_PAUSE: Duration = Duration::from_millis(10);
 
-/// What a snapshot's stream is: enough to know when all of it has arrived unharmed.
+/// The size and the digests by which a receiver verifies a snapshot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SnapshotHeader {
     /// The number of chunks.

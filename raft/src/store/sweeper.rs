@@ -75,8 +75,8 @@ async fn sweep(
     }
 }
 
-/// Removes the first rows of `keys`, and returns the keys of the others, if there are any. A disk may keep
-/// removed rows for a while: steps that all began at the same row would pass over those of all steps before.
+/// Removes the first rows of `keys`, and returns the keys of the others, if there are any. Each step starts
+/// after the previous one, so that it does not scan the tombstones of removed rows again.
 pub(super) fn remove_step(
     disk: &dyn Disk,
     table: Table,

@@ -327,7 +327,9 @@ pub(crate) async fn propose<'a>(
         let leader = leader(nodes.clone()).await;
         match leader.replica.propose(word.to_owned(), deadline).await {
             Ok(applied) => return applied.index,
-            Err(error) => assert!(error.is_definite(), "{word}: {error}"),
+            Err(error) => {
+                assert_ne!(error, signpost_raft::replica::ProposeError::Unknown, "{word}")
+            }
         }
     }
 }

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
+use signpost_raft::codec::COMMAND_BYTES_MAX;
 use signpost_raft::disk::simulated::SimulatedDisk;
+use signpost_raft::replica::ProposeError;
 use signpost_testkit::wait::throughout;
 use tokio::time::{Instant, sleep};
 
@@ -79,4 +81,14 @@ async fn nothing_is_appended_behind_a_long_command_until_it_is_applied() {
     let second = lead.replica.propose("later".into(), soon());
     let (first, second, ()) = tokio::join!(biased; first, second, watching);
     assert_eq!((first.map(|one| one.index), second.map(|one| one.index)), (Ok(long), Ok(long + 1)));
+}
+
+#[tokio::test]
+async fn the_largest_command_is_replicated_and_a_larger_one_is_refused() {
+    let (_cluster, nodes) = Cluster::patient([1, 2]).simulated().await;
+    // Eight bytes say how long the text is.
+    let word = |bytes| "x".repeat(bytes as usize - 8);
+    let refused = leader(&nodes).await.replica.propose(word(COMMAND_BYTES_MAX + 1), soon()).await;
+    assert!(matches!(refused, Err(ProposeError::TooLarge(_))));
+    leader(&nodes).await.replica.propose(word(COMMAND_BYTES_MAX), soon()).await.expect("it fits");
 }

@@ -154,7 +154,7 @@ async fn a_replica_whose_addition_was_lost_can_be_added_again() {
         tokio::spawn(node.stop());
     }
     let added = adding.await.unwrap();
-    assert!(matches!(added, Err(MemberError::Unknown(_) | MemberError::Stopped)), "{added:?}");
+    assert!(matches!(added, Err(MemberError::Unknown(_))), "{added:?}");
     let mut nodes = Vec::new();
     for (id, disk) in cluster.disks.clone() {
         nodes.push(cluster.start_on(cluster.config(id), disk.crash(Loss::Lost)).await);
@@ -238,4 +238,19 @@ async fn only_a_leader_with_a_quorum_tells_a_learner_that_it_was_removed() {
     let disk = cluster.disks[&follower].crash(Loss::Kept);
     let _follower = cluster.start_on(cluster.config(follower), disk).await;
     back.until("it knows", |status| status.removed).await;
+}
+
+#[tokio::test]
+async fn a_change_of_the_voters_is_finished_although_its_caller_has_given_up() {
+    let (cluster, mut nodes) = Cluster::patient([1, 2, 3]).simulated().await;
+    let before = propose(&nodes, "before").await;
+    let (lead, id) = (take_leader(&mut nodes).await, nodes[0].id());
+    let latency = Duration::from_millis(300);
+    cluster.disks.values().for_each(|disk| disk.set_sync_latency(Some(latency..=latency)));
+    tokio::select! {
+        biased;
+        () = until("it has begun", || lead.replica.log_counters().last_index > before) => {}
+        removed = lead.replica.remove(id, soon()) => panic!("{removed:?}"),
+    }
+    lead.until("it is finished", |status| !status.includes(id)).await;
 }

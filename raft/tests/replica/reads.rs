@@ -83,3 +83,16 @@ async fn a_follower_reads_and_pings_although_its_calls_have_reached_the_limit_of
     let pinged = Instant::now() + Duration::from_millis(1_500);
     until("the leader answers pings", || Instant::now() > pinged && answers()).await;
 }
+
+#[tokio::test]
+async fn a_call_that_is_given_up_before_its_turn_is_not_sent() {
+    let (_cluster, nodes) = Cluster::of([1, 2]).simulated().await;
+    until_all_read(&nodes, &["before"]).await;
+    let (arrive, arrived) = std::sync::mpsc::channel();
+    let handler = move |call| std::future::ready(arrive.send(call)).map(|_| Vec::new()).boxed();
+    nodes[1].replica.set_call_handler(Arc::new(handler));
+    let call = |byte| nodes[0].replica.call(nodes[1].id(), vec![byte], soon());
+    assert_eq!(call(1).now_or_never(), None);
+    call(2).await.expect("answered");
+    assert_eq!(Vec::from_iter(arrived.try_iter()), [[2]]);
+}

@@ -70,8 +70,8 @@ impl Sled {
     ///
     /// What sled has written counts as durable to sled, but until the next `fdatasync` a power cut can undo any part of
     /// it. Two things must not happen before:
-    /// - A segment of the file is used again because others hold what was in it: both copies could be lost. sled gives no
-    ///   segment free while a thread is pinned that was pinned before. So this thread is, from the first change to the sync.
+    /// - sled reuses a segment whose data it has moved: both copies could be lost. sled frees no
+    ///   segment while an earlier pin is held. So this thread holds one from the first change to the sync.
     /// - A new segment says that the one before is complete: after a power cut sled would believe that, and read what is
     ///   not there. So a step is so small that sled begins one new segment at most.
     pub(super) fn change_durably(&self, changes: &ChangedRows) -> sled::Result<()> {

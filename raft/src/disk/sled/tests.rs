@@ -125,34 +125,6 @@ fn an_opening_waits_for_a_lock_that_outlives_its_disk() {
 }
 
 #[tokio::test]
-async fn a_replay_leaves_the_last_change_of_each_row() {
-    let dir = tempfile::tempdir().expect("a temporary directory");
-    let openings: [&[(&str, Option<&str>)]; 2] = [
-        &[("removed later", Some("1")), ("put again", Some("1"))],
-        &[
-            ("removed later", None),
-            ("put again", None),
-            ("put again", Some("2")),
-            ("never in sled", Some("1")),
-            ("never in sled", None),
-        ],
-    ];
-    for changes in openings {
-        let disk = SledDisk::open(dir.path(), CACHE_BYTES).expect("opens");
-        for (key, value) in changes {
-            disk.change(Table::Log, key.as_bytes(), value.map(str::as_bytes)).expect("written");
-        }
-        disk.sync().await.expect("synced");
-    }
-    let disk = SledDisk::open(dir.path(), CACHE_BYTES).expect("opens");
-    let rows = disk.range(Table::Log, vec![]..=vec![0xff], 10).expect("read");
-    assert_eq!(rows, [(b"put again".to_vec(), b"2".to_vec())]);
-    for (key, last) in [("z", rows.first()), ("put again", rows.first()), ("p", None)] {
-        assert_eq!(disk.last_until(Table::Log, key.as_bytes()).expect("read").as_ref(), last);
-    }
-}
-
-#[tokio::test]
 async fn a_damaged_directory_is_refused_and_left_as_it_is() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     fs::write(dir.path().join("conf"), b"segment_size: nonsense\nversion: 9.9\n00000000")

@@ -77,6 +77,8 @@ impl Wal {
             if bytes > FILE_BYTES_MAX {
                 return Err(invalid_data(format!("{name} has {bytes} bytes, which nobody wrote")));
             }
+            // A killed process may not have synced its last record. Sled must hold no change that this log could lose.
+            file.sync_data()?;
             found.extend(Generation::read(&std::fs::read(dir.join(name))?)?);
         }
         found.sort_by_key(|generation| generation.generation);

@@ -75,7 +75,7 @@ fn read_entries(disk: &dyn Disk, contents: &mut LogContents) -> io::Result<Vec<V
         }
         if contents.last.is_some_and(|last| entry.log_id < last) {
             let what =
-                format!("its term {} is older than its forerunner's", entry.log_id.leader_id);
+                format!("its term {} is older than the previous one", entry.log_id.leader_id);
             return Err(damaged(Table::Log, &head_key(wanted), what));
         }
         contents.last = Some(entry.log_id);

@@ -57,6 +57,10 @@ impl LogStore {
             bytes += tail::entry_bytes(&entry);
             read.push(entry);
         }
+        // A very large entry is sent alone. With those before it, the append might not fit into a record.
+        if limited && read.len() > 1 && bytes > crate::codec::RECORD_BYTES_MAX / 2 {
+            read.pop();
+        }
         // No entry may be missing, neither at the beginning nor in between.
         let in_order = (first..).zip(&read).take_while(|(at, entry)| entry.log_id.index == *at);
         let whole = in_order.count();

@@ -56,7 +56,7 @@ impl Tail {
         }
     }
 
-    /// Those of `first ≤ index < end`. Only the first of them may be missing.
+    /// The cached entries in `first..end`. A prefix of that range may be missing.
     pub(super) fn range(&self, first: Index, end: Index) -> Vec<Entry> {
         self.entries.range(self.position(first)..self.position(end.max(first))).cloned().collect()
     }

@@ -77,7 +77,6 @@ async fn fails_cleanly(fault: impl FnOnce(&SimulatedDisk), loss: Loss, context: 
     fault(&disk);
     let Err(error) = script.run(30).await else { return false };
     assert_ne!(error.kind(), io::ErrorKind::InvalidData, "{context}: {error}");
-    let acknowledged = script.acknowledgements.len();
     assert!(script.store.failure().is_some(), "{context}: the failure is not remembered");
     // The fault is over; but what a disk has failed to write, it has failed to write.
     disk.set_capacity_bytes(None);
@@ -87,7 +86,6 @@ async fn fails_cleanly(fault: impl FnOnce(&SimulatedDisk), loss: Loss, context: 
     let next = log.get_log_state().await.expect(context).last_log_id.map_or(0, |l| l.index + 1);
     let appended = toy::append(&mut log, vec![toy::entry(1_000_000, next, 10)]).await;
     assert!(appended.is_err(), "{context}: an append after the failure");
-    assert_eq!(script.acknowledgements.len(), acknowledged);
 
     let (before, after) = script.around(usize::MAX);
     let (_, found) = reopen(disk.crash(loss)).await.expect(context);

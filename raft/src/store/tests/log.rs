@@ -72,6 +72,8 @@ async fn reads_that_span_disk_and_tail_have_no_hole_and_bounded_steps() {
     let (_, mut big) = holding(entries(0..10, 700_000)).await;
     let read = big.log.limited_get_log_entries(0, 10).await.expect("read");
     assert_eq!(read.len(), 2, "a step ends once it has a mebibyte");
+    let (_, mut huge) = holding(vec![entry(1, 0, 10), entry(1, 1, 33 << 20)]).await;
+    assert_eq!(huge.log.limited_get_log_entries(0, 2).await.expect("read").len(), 1);
 }
 
 #[tokio::test(start_paused = true)]
@@ -270,4 +272,15 @@ async fn an_append_waits_for_the_disk_only_when_very_much_is_unwritten() {
         store.log.append([entry], IOFlushed::noop()).await.expect("appended");
         assert_eq!(begun.elapsed() >= latency, waits, "entry {index}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_snapshot_beyond_the_log_replaces_an_uncommitted_entry_of_a_later_term() {
+    let (disk, mut store) = holding(vec![entry(1, 0, 10), entry(5, 1, 10)]).await;
+    let (mut machine, _) = toy::machine(&store);
+    toy::apply(&mut machine, [entry(4, 100, 10)]).await.expect("applied");
+    machine.get_snapshot_builder().await.build_snapshot().await.expect("built");
+    assert_eq!(found_on(disk.image()).await, [], "after a crash before the purge");
+    store.log.purge(log_id(4, 100)).await.expect("purged");
+    append(&mut store.log, vec![entry(4, 101, 10)]).await.expect("it follows the snapshot");
 }
