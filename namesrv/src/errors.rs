@@ -50,7 +50,7 @@ pub enum Unavailable {
     /// The expiry of a lease was not decided before the deadline, or before the leadership changed.
     #[error("this lease's expiry is not decided yet; retry")]
     ExpiryUndecided,
-    #[error("the registration kept changing; retry")]
+    #[error("other changes have kept this one from being made; retry")]
     Contended,
     /// This replica has no data yet, so that it must not say that something does not exist.
     #[error("this replica has not received the cluster's tables yet")]

@@ -82,6 +82,7 @@ impl Assembly {
         let liveness = Liveness::new(&config.remoting);
         let service = Arc::new(NameService {
             reads: Reads::new(&config, Arc::clone(&published), Arc::clone(&rounds), stop.clone()),
+            topics: Topics::new(liveness.client(), Arc::clone(&published)),
             log,
             rounds,
             published,
@@ -104,7 +105,6 @@ impl Assembly {
             drains: DrainClocks::default(),
             first_catch_up: SetOnce::new(),
             controller: Controller::new(liveness.client()),
-            topics: Topics::new(liveness.client()),
             liveness,
             tally: Arc::default(),
             stop,

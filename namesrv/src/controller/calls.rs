@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use signpost_raft::machine::Index;
+use signpost_raft::machine::{Index, Term};
 use tokio::time::Instant;
 
 use super::evidence::GroupEvidence;
@@ -117,7 +117,7 @@ impl NameService {
         deadline: Instant,
     ) -> Result<Answer, ServiceError> {
         let _guard = self.controller.locks.lock(&name, deadline).await?;
-        self.rounds.confirm_as_leader(deadline).await?;
+        let term = self.rounds.confirm_as_leader(deadline).await?.term;
         let current = self.access.cluster_version();
         if current < ACCESS_VERSION {
             let why = Unavailable::ClusterVersion { current };
@@ -134,7 +134,7 @@ impl NameService {
         if said.is_some_and(|said| said != cluster) {
             return Err(refused(&name, GroupRefusal::OtherCluster(cluster)));
         }
-        let locked = LockedGroup { service: self, caller, cluster, name: &name, deadline };
+        let locked = LockedGroup { service: self, caller, cluster, name: &name, term, deadline };
         Ok(match call {
             GroupCall::ClaimId { id, check_code } => {
                 locked.write(GroupChange::ClaimId { id, check_code }).await?.into()
@@ -175,11 +175,13 @@ impl NameService {
         &self,
         state: &mut GroupState,
         asker: Option<u64>,
+        term: Term,
         deadline: Instant,
     ) -> Result<(), ServiceError> {
         let (caller, name) = (self.own_caller("controller"), state.name.clone());
         let cluster = state.group.cluster.clone();
-        let locked = LockedGroup { service: self, caller: &caller, cluster, name: &name, deadline };
+        let locked =
+            LockedGroup { service: self, caller: &caller, cluster, name: &name, term, deadline };
         for _ in 0..CHANGES_AT_ONCE {
             let Some(change) = self.next_group_change(&name, &state.group, &state.evidence, asker)
             else {
@@ -214,6 +216,8 @@ struct LockedGroup<'a> {
     caller: &'a Caller,
     cluster: ClusterName,
     name: &'a str,
+    /// The term in which the evidence is gathered. After another leader's term it may be out of date.
+    term: Term,
     deadline: Instant,
 }
 
@@ -236,7 +240,7 @@ impl LockedGroup<'_> {
         if let Some(epoch) = former_epoch {
             state.evidence.master_end = Some((epoch, ElectionCause::Restarted));
         }
-        self.service.reconcile_group(&mut state, None, self.deadline).await?;
+        self.service.reconcile_group(&mut state, None, self.term, self.deadline).await?;
         // A master that was not elected again must not continue in its old epoch.
         match state.why_no_master().filter(|_| former_epoch == Some(state.group.master_epoch)) {
             Some(why) => Err(refused(self.name, GroupRefusal::NoCandidate(why))),
@@ -254,7 +258,7 @@ impl LockedGroup<'_> {
         if state.evidence.is_unchecked(&state.group, id) {
             return Err(refused(self.name, GroupRefusal::NotAlive(id)));
         }
-        self.service.reconcile_group(&mut state, Some(id), self.deadline).await?;
+        self.service.reconcile_group(&mut state, Some(id), self.term, self.deadline).await?;
         match state.why_no_master() {
             Some(why) => Err(refused(self.name, GroupRefusal::NoCandidate(why))),
             None => Ok(state),
@@ -326,7 +330,7 @@ impl LockedGroup<'_> {
         }
         let (cluster, name) = (self.cluster.clone(), self.name.to_owned());
         let command = RouteCommand::ChangeGroup { cluster, name, change };
-        self.service.proposals.write(self.caller, command, self.deadline).await
+        self.service.proposals.write(self.caller, command, Some(self.term), self.deadline).await
     }
 
     /// Makes a change, and brings `state` up to date.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
+use signpost_raft::machine::Term;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::time::{Instant, sleep};
 
@@ -56,7 +57,7 @@ impl NameService {
                 let (caller, cluster) = (self.own_caller("controller"), group.cluster.clone());
                 let command = RouteCommand::ChangeGroup { cluster, name, change };
                 // The next round makes up for a record that fails.
-                let _ = self.proposals.write(&caller, command, Instant::now() + DEADLINE).await;
+                self.proposals.write(&caller, command, None, Instant::now() + DEADLINE).await.ok();
             };
             stream::iter(states).for_each_concurrent(GROUPS_AT_ONCE, record).await;
         }
@@ -114,7 +115,8 @@ impl NameService {
                 if inputs == last_inputs && Instant::now() < calm_until {
                     troubles.follow(self, &[]);
                 } else {
-                    let calm_for = self.look_at_groups(&mut notices, &mut troubles).await;
+                    let calm_for =
+                        self.look_at_groups(round.term, &mut notices, &mut troubles).await;
                     calm_until = Instant::now() + calm_for.min(SKIPPED_FOR_MAX);
                     last_inputs = inputs;
                 }
@@ -135,6 +137,7 @@ impl NameService {
     /// Checks all groups. Returns the time until a master can time out, or zero if a group needs another check.
     async fn look_at_groups(
         self: &Arc<Self>,
+        term: Term,
         notices: &mut Notices,
         troubles: &mut Troubles,
     ) -> Duration {
@@ -151,7 +154,7 @@ impl NameService {
         if !wanted.is_empty() {
             self.gather_groups(&mut wanted).await;
         }
-        let reconciled = wanted.into_iter().map(|state| self.reconcile_watched(state));
+        let reconciled = wanted.into_iter().map(|state| self.reconcile_watched(state, term));
         let done = stream::iter(reconciled.collect::<Vec<_>>()).buffer_unordered(GROUPS_AT_ONCE);
         let states: Vec<_> = done.inspect(|state| notices.send_due(self, state)).collect().await;
         troubles.follow(self, &states);
@@ -170,12 +173,12 @@ impl NameService {
         is_well.then(|| master.beat.timeout - master.age)
     }
 
-    async fn reconcile_watched(&self, mut state: GroupState) -> GroupState {
+    async fn reconcile_watched(&self, mut state: GroupState, term: Term) -> GroupState {
         if self.next_group_change(&state.name, &state.group, &state.evidence, None).is_some() {
             let (name, deadline) = (state.name.clone(), Instant::now() + DEADLINE);
             // The tables refuse the election if the master epoch has changed, or the member has left the in-sync set.
             let reconciled = match self.controller.locks.lock(&name, deadline).await {
-                Ok(_guard) => self.reconcile_group(&mut state, None, deadline).await,
+                Ok(_guard) => self.reconcile_group(&mut state, None, term, deadline).await,
                 Err(error) => Err(error),
             };
             if let Err(error) = reconciled {

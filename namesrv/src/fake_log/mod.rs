@@ -53,6 +53,8 @@ pub enum Proposals {
     /// Proposals wait for [`FakeLog::decide`].
     Hold,
     Overload,
+    /// Proposals are made again after this time, so later ones may overtake them.
+    Delay(Duration),
     /// Applies the command and loses the answer.
     ApplyAndForget,
 }
@@ -304,6 +306,12 @@ impl Log for FakeLog {
                 let (reply, decided) = oneshot::channel();
                 self.state.lock().held.push((command, reply));
                 return Box::pin(async { decided.await.unwrap_or(Err(ProposeError::Unknown)) });
+            }
+            Proposals::Delay(delay) => {
+                return Box::pin(async move {
+                    sleep(delay).await;
+                    self.propose_until_known(command, term).await
+                });
             }
             Proposals::Overload => Err(ProposeError::Overloaded),
             Proposals::ApplyAndForget => {

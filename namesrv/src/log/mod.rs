@@ -215,6 +215,8 @@ impl Proposer {
     }
 
     /// Proposes a command whose outcome is only a count of changes: an operator's command, or an unregistration.
+    /// Give a `term` if the command depends on data that was read in it, and `apply` does not check that data again.
+    /// It is then refused in any later term, because another leader may have changed the tables.
     ///
     /// # Errors
     /// The state machine has refused the command, or [`Proposer::propose`] has failed.
@@ -222,21 +224,18 @@ impl Proposer {
         &self,
         caller: &Caller,
         command: RouteCommand,
+        term: Option<Term>,
         deadline: Instant,
     ) -> Result<Written, ServiceError> {
-        written(self.propose(caller, command, None, deadline).await?)
-    }
-
-    /// Like [`Proposer::write`]. Use this if the command depends on data that was read in `term`, and `apply` does not
-    /// check that data again. It is refused in any later term, because another leader may have changed the tables.
-    pub(crate) async fn write_in_term(
-        &self,
-        caller: &Caller,
-        command: RouteCommand,
-        term: Term,
-        deadline: Instant,
-    ) -> Result<Written, ServiceError> {
-        written(self.propose(caller, command, Some(term), deadline).await?)
+        let Applied { index, outcome } = self.propose(caller, command, term, deadline).await?;
+        match outcome {
+            RouteOutcome::Written { changed } => Ok(Written { index, changed }),
+            RouteOutcome::Unregistered { removed } => {
+                Ok(Written { index, changed: removed.into() })
+            }
+            RouteOutcome::Refused(refusal) => Err(refusal.into()),
+            other => Err(unexpected(&other)),
+        }
     }
 
     /// Proposes a command. Returns when it is applied and published here.
@@ -279,7 +278,7 @@ impl Proposer {
                 tracing::debug!(detail, "a command is larger than a log entry may be");
                 ServiceError::TooLarge {
                     what: "bytes of this write's log entry".into(),
-                    limit: signpost_raft::codec::RECORD_BYTES_MAX,
+                    limit: signpost_raft::codec::COMMAND_BYTES_MAX,
                 }
             }
             ProposeError::Unknown => {
@@ -292,15 +291,6 @@ impl Proposer {
             }
             _ => Ok(applied),
         }
-    }
-}
-
-fn written(Applied { index, outcome }: Applied<RouteOutcome>) -> Result<Written, ServiceError> {
-    match outcome {
-        RouteOutcome::Written { changed } => Ok(Written { index, changed }),
-        RouteOutcome::Unregistered { removed } => Ok(Written { index, changed: removed.into() }),
-        RouteOutcome::Refused(refusal) => Err(refusal.into()),
-        other => Err(unexpected(&other)),
     }
 }
 

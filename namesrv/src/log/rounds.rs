@@ -102,7 +102,7 @@ impl ReadRounds {
         Ok(round)
     }
 
-    /// Returns the present term when the published tables hold all that earlier leaders wrote. This takes one round in a term.
+    /// Waits until the tables hold all writes of earlier leaders, and returns the term. Only a new term needs a round.
     pub(crate) async fn caught_up_term(&self, deadline: Instant) -> Result<Term, ServiceError> {
         let term = self.latest_term.load(Ordering::Acquire);
         let is_current = term >= self.status.borrow().term;

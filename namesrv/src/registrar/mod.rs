@@ -48,16 +48,14 @@ impl NameService {
     ) -> Result<Compared, ServiceError> {
         self.check_registration(register)?;
         let _guard = self.registering.lock(&register.key, deadline).await?;
-        // Only the leader leaves out deleted topics, so it must know of every deletion by another leader.
-        let term = self.rounds.caught_up_term(deadline).await?;
+        let (term, _no_deletion) = self.hold_off_deletions(deadline).await?;
         // A proposal needs no further round, because it is checked again when it is applied. An answer without a
         // proposal needs a round first, which confirms that this replica leads and that its tables are up to date.
         let mut confirmed: Option<Round> = None;
         for _ in 0..TRIES_MAX {
             let view = self.published.load();
             let listed = register;
-            let register =
-                &*self.topics.without_deleted(&view.tables, listed, can_receive_deletions);
+            let register = &*self.topics.without_deleted(listed, can_receive_deletions);
             // If topics are left out, no digest is returned. Then the broker's next registration is compared too, even
             // if it has the same bytes.
             let has_all_topics = std::ptr::eq(register, listed);
@@ -130,10 +128,11 @@ impl NameService {
         deadline: Instant,
     ) -> Result<Patched, ServiceError> {
         let _guard = self.registering.lock(&patch.key, deadline).await?;
+        let (term, _no_deletion) = self.hold_off_deletions(deadline).await?;
         for _ in 0..TRIES_MAX {
             let round = self.rounds.confirm_as_leader(deadline).await?;
             let view = self.published.load();
-            let patch = &*self.topics.patch_without_deleted(&view.tables, patch);
+            let patch = &*self.topics.patch_without_deleted(patch);
             match view.tables.admit_patch(patch) {
                 Admission::Unchanged { epoch } => {
                     let incarnation = Some(patch.claim.incarnation);
@@ -149,7 +148,7 @@ impl NameService {
             drop(view);
             let command = RouteCommand::Patch(patch.clone());
             let Applied { index, outcome } =
-                self.proposals.propose(caller, command, Some(round.term), deadline).await?;
+                self.proposals.propose(caller, command, Some(term), deadline).await?;
             return match outcome {
                 RouteOutcome::Registered { epoch, .. } => {
                     self.lessor.renew_after_write(&patch.key, epoch, deadline).await?;

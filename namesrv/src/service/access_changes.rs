@@ -38,7 +38,7 @@ impl NameService {
         // This shows no secret.
         let shown = format!("{change:?}");
         let command = RouteCommand::ChangeAccess(change);
-        let written = self.proposals.write(caller, command, deadline).await?;
+        let written = self.proposals.write(caller, command, None, deadline).await?;
         if written.changed > 0 {
             let (by, index) = (&caller.identity, written.index);
             tracing::info!(%by, index, change = shown, "access control was changed");

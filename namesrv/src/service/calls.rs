@@ -192,7 +192,7 @@ impl NameService {
         request: Request,
         deadline: Instant,
     ) -> Reply {
-        let write = |command| self.proposals.write(caller, command, deadline);
+        let write = |command| self.proposals.write(caller, command, None, deadline);
         let written = |index: Index| Answer::Written(Written { index, changed: 1 });
         let operation = operation_of(&request);
         let answer = match request {
@@ -224,10 +224,10 @@ impl NameService {
             }
             Request::PutTopic { topic, mut brokers } => {
                 // Stock brokers of 5.x list their own topics in this way, too.
-                let view = self.published.load();
-                brokers.retain(|broker, _| !self.topics.is_deleted(&view.tables, broker, &topic));
-                drop(view);
-                write(RouteCommand::PutTopic { topic, brokers }).await?.into()
+                let (term, _no_deletion) = self.hold_off_deletions(deadline).await?;
+                brokers.retain(|broker, _| !self.topics.is_deleted(broker, &topic));
+                let command = RouteCommand::PutTopic { topic, brokers };
+                self.proposals.write(caller, command, Some(term), deadline).await?.into()
             }
             Request::DeleteTopic { topic, cluster } => {
                 write(RouteCommand::DeleteTopic { topic, cluster }).await?.into()

@@ -71,7 +71,7 @@ impl NameService {
             None => DrainChange::End,
         };
         let command = RouteCommand::ChangeDrain { broker, change };
-        self.proposals.write_in_term(caller, command, term, deadline).await
+        self.proposals.write(caller, command, Some(term), deadline).await
     }
 
     /// Counts the time of all drains, and while this replica leads, writes it down and ends them.
@@ -101,7 +101,7 @@ impl NameService {
         let change = DrainChange::Count { counted: drain.counted, left_ms };
         let command = RouteCommand::ChangeDrain { broker, change };
         let deadline = now + self.config.timings.call_timeout;
-        match self.proposals.write(&self.own_caller("count-drain"), command, deadline).await {
+        match self.proposals.write(&self.own_caller("count-drain"), command, None, deadline).await {
             Ok(written) => drop(self.drains.counted.lock().insert(written.index, now)),
             Err(error) => tracing::debug!(%error, "the time of a drain was not written down"),
         }

@@ -117,7 +117,9 @@ async fn the_caller_of_a_follower_learns_why_the_leader_has_given_up() {
 #[tokio::test(start_paused = true)]
 async fn rubbish_between_replicas_is_refused() {
     let pair = Pair::new();
-    for bytes in [vec![], vec![9], vec![1, 2, 3], vec![1; 4096]] {
+    let call = encode(&Envelope { remaining_ms: 250, request: Request::Groups(None) }).unwrap();
+    assert!(pair.send(vec![9]).await.unwrap_err().to_string().contains("format 9"));
+    for bytes in [vec![], vec![1, 2, 3], vec![1; 4096], [call, vec![0]].concat()] {
         let reply = pair.send(bytes).await;
         assert!(matches!(reply, Err(ServiceError::Unavailable(Unavailable::Refused(_)))));
     }
@@ -182,20 +184,6 @@ async fn who_holds_connections_hears_of_each_removal_with_cause_and_index() {
     assert_eq!(*expired.key, master("a"));
     assert_eq!(expired.index, log.last_index());
     assert_eq!(expired.what, RegistrationEvent::Expired(ExpiryCause::Silent));
-}
-
-#[test]
-fn calls_round_trip_and_other_formats_are_refused() {
-    let request = Request::DeleteTopic { topic: "t".into(), cluster: None };
-    let envelope = Envelope { remaining_ms: 250, request };
-    let mut bytes = encode(&envelope).expect("small");
-    assert_eq!(decode::<Envelope>(&bytes).expect("own encoding"), envelope);
-    bytes.push(0);
-    decode::<Envelope>(&bytes).expect_err("trailing bytes");
-    bytes[0] = 9;
-    let refused = decode::<Envelope>(&bytes).expect_err("another format");
-    assert!(refused.contains("format 9"), "{refused}");
-    decode::<Envelope>(&[]).expect_err("nothing");
 }
 
 #[tokio::test(start_paused = true)]

@@ -52,7 +52,7 @@ impl NameService {
             return Err(Unavailable::Refused(why).into());
         }
         let command = RouteCommand::SetClusterVersion(SUPPORTED_VERSION);
-        let written = self.proposals.write(caller, command, deadline).await?;
+        let written = self.proposals.write(caller, command, None, deadline).await?;
         tracing::info!(
             by = %caller.identity, index = written.index, cluster_version = SUPPORTED_VERSION,
             "the upgrade is finished: earlier releases cannot read the log any more"

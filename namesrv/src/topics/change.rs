@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use signpost_api::TopicPut;
 use signpost_remoting::message::has_legal_characters;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::holders::{Reach, away, holders};
 use super::locked::LockedTopic;
@@ -17,7 +17,7 @@ use super::settings::config_of;
 use super::{TopicOverride, settings, system};
 use crate::access::Caller;
 use crate::answers::{MissingBroker, QueueChange, TopicChange, TopicChanged, Written};
-use crate::errors::{Missing, ServiceError};
+use crate::errors::{Missing, ServiceError, Unavailable};
 use crate::routes::RouteTables;
 use crate::routes::command::{BrokerName, QueueConfig, RouteCommand, Topic};
 use crate::service::request::Request;
@@ -181,6 +181,9 @@ impl LockedTopic<'_> {
         // brokers that were registered by hand, as far as is known.
         let ignored = reaches.iter().filter(|(_, reach)| !matches!(reach, Reach::Asks(_)));
         ignored.for_each(|(name, _)| self.set_override(name, TopicOverride::Ignored));
+        // A write that has not seen these overrides must be in the log before the deletion.
+        let earlier_writes = timeout_at(self.deadline, self.service.topics.broker_writes.write());
+        drop(earlier_writes.await.map_err(|_| Unavailable::Contended)?);
         let command = RouteCommand::DeleteTopic { topic: topic.clone(), cluster: None };
         let written = self.write(caller, command).await?;
         let delete = Some(written.index);

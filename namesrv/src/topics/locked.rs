@@ -34,7 +34,7 @@ const REPLACED: Unavailable = Unavailable::NotLeader { leader: None };
 pub(super) struct LockedTopic<'s> {
     pub(super) service: &'s NameService,
     pub(super) topic: &'s Topic,
-    deadline: Instant,
+    pub(super) deadline: Instant,
     /// What is left to do at each broker. [`Self::remember`] writes it to the pending row.
     pub(super) left: Todos,
     term: Term,
@@ -71,7 +71,7 @@ impl<'s> LockedTopic<'s> {
         caller: &Caller,
         command: RouteCommand,
     ) -> Result<Written, ServiceError> {
-        self.service.proposals.write_in_term(caller, command, self.term, self.deadline).await
+        self.service.proposals.write(caller, command, Some(self.term), self.deadline).await
     }
 
     /// Overrides whether the topic is accepted in the registrations of this broker.

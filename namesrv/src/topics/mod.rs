@@ -40,15 +40,20 @@ mod tests;
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use signpost_raft::machine::Term;
 use signpost_remoting::Client;
-use tokio::time::Instant;
+use tokio::sync::{RwLock, RwLockReadGuard};
+use tokio::time::{Instant, timeout_at};
 
+use crate::errors::{ServiceError, Unavailable};
 use crate::keyed_locks::KeyedLocks;
-use crate::routes::RouteTables;
+use crate::machine::PublishedTables;
 use crate::routes::command::{BrokerName, Patch, Register, Topic};
+use crate::service::NameService;
 
 /// How many changes of topics may be in progress or wait.
 const CHANGES_MAX: usize = 4_096;
@@ -62,7 +67,10 @@ const LISTED_MAX: usize = 10_000;
 /// What the leader keeps to change topics on brokers.
 pub(crate) struct Topics {
     client: Client,
+    published: Arc<PublishedTables>,
     locks: KeyedLocks<Topic>,
+    /// Brokers' writes share this lock. A deletion takes it to wait for those that have begun; new ones wait meanwhile.
+    broker_writes: RwLock<()>,
     /// For each broker that is being told of a change of a topic: whether the topic is accepted in its registrations.
     /// This takes precedence over the pending row.
     overrides: Mutex<BTreeMap<Topic, BTreeMap<BrokerName, TopicOverride>>>,
@@ -82,11 +90,24 @@ enum TopicOverride {
     IgnoredIfCallable,
 }
 
+impl NameService {
+    /// Begins a write from which deleted topics are left out. No deletion can come between that check and the log entry,
+    /// if the write is proposed in the returned term and while the guard is held.
+    pub(crate) async fn hold_off_deletions(
+        &self,
+        deadline: Instant,
+    ) -> Result<(Term, RwLockReadGuard<'_, ()>), ServiceError> {
+        let term = self.rounds.caught_up_term(deadline).await?;
+        let guard = timeout_at(deadline, self.topics.broker_writes.read()).await;
+        Ok((term, guard.map_err(|_| Unavailable::Contended)?))
+    }
+}
+
 impl Topics {
-    pub(crate) fn new(client: Client) -> Self {
+    pub(crate) fn new(client: Client, published: Arc<PublishedTables>) -> Self {
         let locks = KeyedLocks::new(CHANGES_MAX, "changes of topics");
-        let (overrides, last_registered, lags) = Default::default();
-        Self { client, locks, overrides, last_registered, lags }
+        let (broker_writes, overrides, last_registered, lags) = Default::default();
+        Self { client, published, locks, broker_writes, overrides, last_registered, lags }
     }
 
     /// The registration without the topics whose deletion this broker has not confirmed. `can_receive_deletions` says whether the
@@ -94,12 +115,11 @@ impl Topics {
     /// were deleted while it was away stay in the registration.
     pub(crate) fn without_deleted<'r>(
         &self,
-        tables: &RouteTables,
         register: &'r Register,
         can_receive_deletions: bool,
     ) -> Cow<'r, Register> {
         let lists = |topic: &str| register.topics.contains(topic);
-        let deleted = self.deleted(tables, &register.key.name, can_receive_deletions, lists);
+        let deleted = self.deleted(&register.key.name, can_receive_deletions, lists);
         if deleted.is_empty() {
             return Cow::Borrowed(register);
         }
@@ -113,13 +133,9 @@ impl Topics {
 
     /// The patch without the topics whose deletion this broker has not confirmed. Topics that were deleted while the
     /// broker was away stay in the patch, as in [`Self::without_deleted`] with `can_receive_deletions` false.
-    pub(crate) fn patch_without_deleted<'p>(
-        &self,
-        tables: &RouteTables,
-        patch: &'p Patch,
-    ) -> Cow<'p, Patch> {
+    pub(crate) fn patch_without_deleted<'p>(&self, patch: &'p Patch) -> Cow<'p, Patch> {
         let lists = |topic: &str| patch.topics.get(topic).is_some_and(Option::is_some);
-        let deleted = self.deleted(tables, &patch.key.name, false, lists);
+        let deleted = self.deleted(&patch.key.name, false, lists);
         if deleted.is_empty() {
             return Cow::Borrowed(patch);
         }
@@ -129,8 +145,8 @@ impl Topics {
     }
 
     /// Whether a topic that a broker has registered counts as deleted there.
-    pub(crate) fn is_deleted(&self, tables: &RouteTables, broker: &str, topic: &str) -> bool {
-        !self.deleted(tables, broker, true, |listed| listed == topic).is_empty()
+    pub(crate) fn is_deleted(&self, broker: &str, topic: &str) -> bool {
+        !self.deleted(broker, true, |listed| listed == topic).is_empty()
     }
 
     fn note_listed(&self, broker: &BrokerName, topics: &BTreeSet<Topic>) {
@@ -150,19 +166,20 @@ impl Topics {
 
     fn deleted(
         &self,
-        tables: &RouteTables,
         broker: &str,
         can_receive_deletions: bool,
         lists: impl Fn(&str) -> bool,
     ) -> BTreeSet<Topic> {
+        // An override ends after its pending row is published. So the tables are loaded second, or both could be missed.
+        let overrides = self.overrides.lock();
         let mut deleted = BTreeSet::new();
-        for (topic, todos) in pending::listed(tables, &lists) {
+        for (topic, todos) in pending::listed(&self.published.load().tables, &lists) {
             let Some(todo) = todos.get(broker) else { continue };
             if todo.delete.is_some() && (can_receive_deletions || !todo.away) {
                 deleted.insert(topic.to_owned());
             }
         }
-        for (topic, by_broker) in &*self.overrides.lock() {
+        for (topic, by_broker) in &*overrides {
             match by_broker.get(broker).filter(|_| lists(topic)) {
                 Some(TopicOverride::Accepted) => deleted.remove(topic),
                 Some(TopicOverride::IgnoredIfCallable) if !can_receive_deletions => continue,

@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use signpost_remoting::{
@@ -18,7 +19,7 @@ use crate::fake_log::{
     Decision, FakeLog, Proposals, Rounds, Scene, master, put_kv, queues, registration,
     secrets_key_file, unregistration,
 };
-use crate::routes::command::{Protocol, Register, RouteCommand};
+use crate::routes::command::{Patch, Protocol, Register, RouteCommand};
 
 /// What a broker was asked: request code, topic, queues to write.
 type Asked = (i32, String, Option<String>);
@@ -334,15 +335,44 @@ async fn a_pending_row_that_is_proposed_late_replaces_no_newer_one_and_the_calle
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_new_leader_compares_no_registration_before_it_knows_the_former_leaders_deletions() {
-    let scene = Scene::new();
-    scene.register(registration("b", 1, &[])).await.expect("registered in term 1");
-    scene.log.set_rounds(Rounds::Hold);
-    scene.log.begin_term(3, 1);
-    let registering = tokio::spawn(scene.register(registration("a", 1, &["T", "U"])));
-    tokio::time::sleep(std::time::Duration::from_millis(100)).await;
-    scene.log.apply(put_kv(PENDING_TOPICS, "T", r#"{"a":{"delete":2}}"#));
-    scene.log.set_rounds(Rounds::Confirm);
-    registering.await.expect("no panic").expect("registered");
-    assert_eq!((scene.is_routed("T"), scene.is_routed("U")), (false, true));
+async fn no_write_of_a_broker_undoes_a_deletion_that_is_applied_while_it_waits() {
+    for write in ["registration", "patch", "217"] {
+        for deleted_by in ["this leader", "the former leader", "the next leader"] {
+            let (scene, pause) = (Scene::new(), Duration::from_millis(100));
+            let (caller, deadline) = (scene.operator(), scene.deadline());
+            let epoch = scene.register(registration("a", 1, &["U"])).await.unwrap().epoch;
+            let brokers = || [("a".into(), queues())].into();
+            scene.log.apply(RouteCommand::PutTopic { topic: "T".into(), brokers: brokers() });
+            if deleted_by == "the former leader" {
+                scene.log.set_rounds(Rounds::Delay(2 * pause));
+                scene.log.begin_term(3, 1);
+            }
+            scene.log.set_proposals(Proposals::Delay(2 * pause));
+            let writing = async {
+                let register = registration("a", 2, &["T", "U"]);
+                let (claim, topics) =
+                    (register.claim.unwrap(), [("T".into(), Some(queues()))].into());
+                let patch = Patch { key: master("a"), claim, epoch, data_version: None, topics };
+                match write {
+                    "registration" => caller.register(register, deadline).await.err(),
+                    "patch" => caller.patch(patch, deadline).await.err(),
+                    _ => caller.put_topic("T".into(), brokers(), deadline).await.err(),
+                }
+            };
+            let deleting = async {
+                tokio::time::sleep(pause).await;
+                scene.log.set_proposals(Proposals::Apply);
+                if deleted_by == "this leader" {
+                    scene.change("T", TopicChange::Delete).await.expect("deleted");
+                } else {
+                    scene.log.apply(RouteCommand::DeleteTopic { topic: "T".into(), cluster: None });
+                    scene.log.apply(put_kv(PENDING_TOPICS, "T", r#"{"a":{"delete":2}}"#));
+                    scene.log.begin_term(3, 1);
+                }
+            };
+            let (error, ()) = tokio::join!(writing, deleting);
+            assert!(!scene.is_routed("T"), "{write}, {deleted_by}");
+            assert_eq!(error.is_some(), deleted_by == "the next leader", "{write}: {error:?}");
+        }
+    }
 }

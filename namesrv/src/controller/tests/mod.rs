@@ -1,21 +1,17 @@
 //! The decisions of the controller, without a cluster. `tests/cluster/groups.rs` has them with one.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod commands;
+mod leader;
+
 use std::time::Duration;
 
-use signpost_testkit::random::Random;
 use tokio::time::sleep;
 
 use super::evidence::GroupEvidence;
 use super::heartbeats::Heartbeats;
 use super::plan::next_change;
 use super::*;
-use crate::access::{ACCESS_VERSION, Identity};
-use crate::answers::Written;
-use crate::fake_log::{Rounds, Scene, by, master, registration};
 use crate::liveness::evidence::Dialled;
-use crate::routes::RouteTables;
-use crate::routes::command::{Protocol, Register, RouteCommand, RouteOutcome};
 use crate::routes::group::{ElectionCause, Group, GroupChange, Mastership, Progress};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -61,14 +57,6 @@ fn group() -> Group {
 
 fn after(group: &Group, change: GroupChange) -> Group {
     Group::after(Some(group), (2, "C", &change), None).expect("it fits").expect("a group")
-}
-
-fn lone_leader_of_a_pair() -> Scene {
-    let scene = Scene::new();
-    scene.log.set_status(|status| status.members.truncate(1));
-    scene.log.apply(RouteCommand::SetClusterVersion(ACCESS_VERSION));
-    scene.log.add_pair(&scene.service, "a", true);
-    scene
 }
 
 fn judged(
@@ -280,8 +268,10 @@ fn without_a_record_a_restarted_master_must_have_what_was_copied_from_it() {
     ] {
         let group = after(&group(), GroupChange::Elect { id, former_epoch: 1, cause });
         let heard = [reporting(id, own.0, Some(own.1)), reporting(4, other.0, Some(other.1))];
-        let evidence = GroupEvidence::new(&group, heard);
+        let evidence = GroupEvidence::new(&group, heard.clone());
         assert_eq!(evidence.has_lost_messages(&group, id), has_lost, "{why}");
+        let unheard = GroupEvidence::new(&group, heard.into_iter().skip(1));
+        assert!(unheard.is_unchecked(&group, id) || !has_lost, "{why}");
     }
     let (mut group, starting) =
         (group(), Heard { before_start: Some(log(50)), ..reporting(4, 1, None) });
@@ -289,20 +279,6 @@ fn without_a_record_a_restarted_master_must_have_what_was_copied_from_it() {
     for former_epoch in 1..20 {
         group = after(&group, GroupChange::Elect { id: 1, former_epoch, cause: Restarted });
         assert!(evidence.has_lost_messages(&group, 1), "neither one's restarts end the check");
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_growing_log_is_recorded_at_first_and_then_every_five_minutes() {
-    let scene = lone_leader_of_a_pair();
-    for (length, seconds, recorded) in
-        [(0, 5, None), (1, 3, Some(1)), (2, 280, Some(1)), (3, 20, Some(3))]
-    {
-        let (address, timeout, progress) = ("a-1:10911".into(), 600 * SECOND, Some(log(length)));
-        let beat = Beat { address, timeout, progress, is_callable: false, ..beat(1) };
-        scene.service.controller.hear(0, "a", beat);
-        sleep(seconds * SECOND).await;
-        assert_eq!(scene.tables().group("a").unwrap().logs.get(&1).copied(), recorded.map(log));
     }
 }
 
@@ -367,168 +343,4 @@ async fn time_in_which_a_replica_stood_still_is_no_silence() {
     controller.hear(1, "a", beat(1));
     sleep(60 * SECOND).await;
     assert!(controller.heard_of(&["a".into()])[0][0].is_alive());
-}
-
-/// Any command, as a confused leader or broker might have it proposed: late, twice, or with wrong epochs.
-fn any_command(random: &mut Random, group: Option<&Group>) -> RouteCommand {
-    let (master_epoch, in_sync_epoch) =
-        group.map_or((0, 0), |group| (group.master_epoch, group.in_sync_epoch));
-    let mut near = |epoch: i32| epoch - i32::from(random.one_in(4));
-    let (master_epoch, in_sync_epoch) = (near(master_epoch), near(in_sync_epoch));
-    let id = random.below(4) as u64 + 1;
-    let members: BTreeSet<u64> = (1..=4).filter(|_| !random.one_in(3)).collect();
-    let address = format!("a:{id}");
-    let change = match random.below(40) {
-        0..4 => GroupChange::ClaimId { id, check_code: format!("{address};0") },
-        4 => GroupChange::Join { id, address },
-        5..15 => {
-            GroupChange::Elect { id, former_epoch: master_epoch, cause: ElectionCause::Silent }
-        }
-        15 => GroupChange::Elect { id, former_epoch: master_epoch, cause: ElectionCause::Forced },
-        16..28 => GroupChange::SetInSync { master: id, master_epoch, in_sync_epoch, members },
-        28 => GroupChange::Forget(Some([id].into())),
-        31 => GroupChange::RecordLogs { master_epoch, logs: [(id, log(100))].into() },
-        29 => GroupChange::Prefer(Some(id)),
-        30 if random.one_in(10) => GroupChange::Adopt { master_epoch: master_epoch + 1 },
-        _ => {
-            let (protocol, sample) = (Protocol::Remoting, registration("a", 1, &["T", "U"]));
-            let mut register = Register { address, protocol, claim: None, ..sample };
-            register.key.id = if random.one_in(2) { 0 } else { id };
-            register.data_version.state_version = master_epoch.into();
-            return RouteCommand::Register(register);
-        }
-    };
-    RouteCommand::ChangeGroup { cluster: "C".into(), name: "a".into(), change }
-}
-
-#[test]
-fn no_sequence_of_commands_breaks_the_promises_of_a_group() {
-    let mut random = Random::of_environment();
-    let (mut elections, mut depositions) = (0, 0);
-    for _ in 0..100 {
-        let (mut tables, mut masters) = (RouteTables::new(), BTreeMap::new());
-        tables.apply(1, RouteCommand::SetClusterVersion(ACCESS_VERSION));
-        let routed = |tables: &RouteTables| {
-            tables.registration(&master("a")).map(|live| live.address.to_string())
-        };
-        for index in 2..200 {
-            let (before, was_routed) = (tables.group("a").cloned(), routed(&tables));
-            let command = any_command(&mut random, before.as_deref());
-            let former_route = tables.route("T", false);
-            let outcome = tables.apply(index, by(Identity::Operator { replica: 1 }, command));
-            tables.check().expect("the tables are sound");
-            let Some((before, group)) = before.zip(tables.group("a")) else { continue };
-            if let Some((former, route)) = former_route.zip(tables.route("T", false)) {
-                assert!(route == former || route.modified == index, "readers learn of the change");
-                assert!(!group.is_out_of_date() || route.queue_datas[0].perm == 4, "read-only");
-            }
-            assert!(!matches!(outcome, RouteOutcome::Refused(_)) || before == *group);
-            assert!(group.master_epoch >= before.master_epoch);
-            assert!(group.in_sync_epoch >= before.in_sync_epoch);
-            let Some(master) = group.master() else { continue };
-            assert!(group.in_sync.contains(&master));
-            let first_of_epoch = *masters.entry(group.master_epoch).or_insert(master);
-            assert_eq!(first_of_epoch, master, "one master in each epoch");
-            assert!(
-                routed(&tables).is_none_or(|address| Some(&*address) == group.master_address())
-            );
-            if before.master().is_some_and(|former| former != master) {
-                let cause = group.elections.last().expect("an election").cause;
-                assert!(before.in_sync.contains(&master) || cause == ElectionCause::Forced);
-                elections += 1;
-                depositions += usize::from(was_routed.is_some());
-            }
-        }
-        let mut restored = RouteTables::new();
-        restored.restore(200, &mut tables.sections()).expect("its own snapshot");
-        assert_eq!((restored.digest(), restored.group("a")), (tables.digest(), tables.group("a")));
-    }
-    assert!(
-        elections > 50 && depositions > 10,
-        "{elections} elections, {depositions} of them of a routed master"
-    );
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_leader_elects_nobody_in_a_new_term_until_it_has_caught_up() {
-    // The second time, the worker sleeps through the time in which this replica does not lead.
-    for follows_for in [5 * SECOND, Duration::ZERO] {
-        let scene = lone_leader_of_a_pair();
-        let master = || scene.tables().group("a").and_then(|group| group.master());
-        sleep(SECOND).await;
-        scene.log.set_rounds(Rounds::Hold);
-        scene.log.begin_term(2, 2);
-        sleep(follows_for).await;
-        scene.log.begin_term(3, 1);
-        let controller = &scene.service.controller;
-        controller.heartbeats.lock().set_unregistered("a", "a-1:10911", Some(controller.now()));
-        sleep(5 * SECOND).await;
-        assert_eq!(master(), Some(1), "it has followed for {follows_for:?}");
-        scene.log.set_rounds(Rounds::Confirm);
-        sleep(SECOND).await;
-        assert_eq!(master(), Some(2));
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn the_repeated_requests_of_brokers_that_wait_for_an_election_write_no_log_entry() {
-    let (scene, change) = (Scene::new(), GroupChange::Adopt { master_epoch: 2 });
-    scene.log.apply(RouteCommand::SetClusterVersion(ACCESS_VERSION));
-    scene.log.add_pair(&scene.service, "a", false);
-    let adopt = RouteCommand::ChangeGroup { cluster: "C".into(), name: "a".into(), change };
-    scene.log.apply(by(Identity::Operator { replica: 1 }, adopt));
-    let (caller, members) = (scene.operator(), [1].into());
-    let call = GroupCall::SetInSync { master: 1, master_epoch: 2, in_sync_epoch: 2, members };
-    let answer = caller.call_group::<GroupState>((None, "a".into()), call, scene.deadline()).await;
-    assert!(answer.unwrap_err().to_string().contains("not its master"));
-    let claim = GroupCall::ClaimId { id: 2, check_code: "a-2:10911".into() };
-    caller.call_group::<Written>((None, "a".into()), claim, scene.deadline()).await.unwrap();
-    assert_eq!(scene.log.proposed(), []);
-}
-
-#[tokio::test(start_paused = true)]
-async fn an_awaited_master_whose_log_is_in_doubt_is_elected_only_by_force() {
-    let (scene, change) = (lone_leader_of_a_pair(), GroupChange::Adopt { master_epoch: 2 });
-    let mut register = Register { address: "a-1:10911".into(), ..registration("a", 1, &[]) };
-    register.data_version.state_version = 2;
-    scene.log.apply(RouteCommand::Register(register));
-    let adopt = RouteCommand::ChangeGroup { cluster: "C".into(), name: "a".into(), change };
-    scene.log.apply(by(Identity::Operator { replica: 1 }, adopt));
-    assert!(scene.tables().group("a").unwrap().may_elect(1), "it is awaited");
-    for (id, force) in [(None, false), (Some(1), false), (Some(1), true)] {
-        let (caller, call) = (scene.operator(), GroupCall::Elect { id, force });
-        let answer = caller.call_group::<GroupState>((None, "a".into()), call, scene.deadline());
-        let cause = answer.await.ok().map(|state| state.group.elections[1].cause);
-        assert_eq!(cause, force.then_some(ElectionCause::Forced));
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_slave_that_was_silent_for_half_its_timeout_is_elected_only_by_force() {
-    let scene = lone_leader_of_a_pair();
-    sleep(310 * SECOND).await;
-    for force in [false, true] {
-        let (caller, call) = (scene.operator(), GroupCall::Elect { id: Some(2), force });
-        let answer = caller.call_group::<GroupState>((None, "a".into()), call, scene.deadline());
-        assert_eq!(answer.await.is_ok(), force);
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_leader_that_skips_looks_still_acts_on_each_unexpected_heartbeat() {
-    let slave = Beat { address: "a-2:10911".into(), timeout: 600 * SECOND, ..beat(2) };
-    let later = Some(Progress { epoch: 7, max_offset: 0 });
-    let impatient =
-        Beat { address: "a-1:10911".into(), timeout: SECOND, progress: None, ..beat(1) };
-    for (beat, epoch_and_members) in
-        [(Beat { progress: later, ..slave }, (7, 2)), (beat(3), (1, 3)), (impatient, (2, 2))]
-    {
-        let scene = lone_leader_of_a_pair();
-        // All notices are sent by then, and the next regular look is more than 3 s away.
-        sleep(5 * SECOND).await;
-        scene.service.controller.hear(0, "a", Beat { is_callable: false, ..beat });
-        sleep(3 * SECOND).await;
-        let group = scene.tables().group("a").map(|of| (of.master_epoch, of.members.len()));
-        assert_eq!(group, Some(epoch_and_members));
-    }
 }

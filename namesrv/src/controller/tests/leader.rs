@@ -1,0 +1,129 @@
+//! What a leader with a fake log does about a group.
+
+use signpost_testkit::wait::until_true;
+
+use super::*;
+use crate::access::{ACCESS_VERSION, Identity};
+use crate::answers::Written;
+use crate::fake_log::{Proposals, Rounds, Scene, by, registration};
+use crate::routes::command::{Register, RouteCommand};
+
+fn lone_leader_of_a_pair() -> Scene {
+    let scene = Scene::new();
+    scene.log.set_status(|status| status.members.truncate(1));
+    scene.log.apply(RouteCommand::SetClusterVersion(ACCESS_VERSION));
+    scene.log.add_pair(&scene.service, "a", true);
+    scene
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_growing_log_is_recorded_at_first_and_then_every_five_minutes() {
+    let scene = lone_leader_of_a_pair();
+    for (length, seconds, recorded) in
+        [(0, 5, None), (1, 3, Some(1)), (2, 280, Some(1)), (3, 20, Some(3))]
+    {
+        let (address, timeout, progress) = ("a-1:10911".into(), 600 * SECOND, Some(log(length)));
+        let beat = Beat { address, timeout, progress, is_callable: false, ..beat(1) };
+        scene.service.controller.hear(0, "a", beat);
+        sleep(seconds * SECOND).await;
+        assert_eq!(scene.tables().group("a").unwrap().logs.get(&1).copied(), recorded.map(log));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_elects_nobody_in_a_new_term_until_it_has_caught_up() {
+    // The second time, the worker sleeps through the time in which this replica does not lead.
+    for follows_for in [5 * SECOND, Duration::ZERO] {
+        let scene = lone_leader_of_a_pair();
+        let master = || scene.tables().group("a").and_then(|group| group.master());
+        sleep(SECOND).await;
+        scene.log.set_rounds(Rounds::Hold);
+        scene.log.begin_term(2, 2);
+        sleep(follows_for).await;
+        scene.log.begin_term(3, 1);
+        let controller = &scene.service.controller;
+        controller.heartbeats.lock().set_unregistered("a", "a-1:10911", Some(controller.now()));
+        sleep(5 * SECOND).await;
+        assert_eq!(master(), Some(1), "it has followed for {follows_for:?}");
+        scene.log.set_rounds(Rounds::Confirm);
+        sleep(SECOND).await;
+        assert_eq!(master(), Some(2));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_repeated_requests_of_brokers_that_wait_for_an_election_write_no_log_entry() {
+    let (scene, change) = (Scene::new(), GroupChange::Adopt { master_epoch: 2 });
+    scene.log.apply(RouteCommand::SetClusterVersion(ACCESS_VERSION));
+    scene.log.add_pair(&scene.service, "a", false);
+    let adopt = RouteCommand::ChangeGroup { cluster: "C".into(), name: "a".into(), change };
+    scene.log.apply(by(Identity::Operator { replica: 1 }, adopt));
+    let (caller, members) = (scene.operator(), [1].into());
+    let call = GroupCall::SetInSync { master: 1, master_epoch: 2, in_sync_epoch: 2, members };
+    let answer = caller.call_group::<GroupState>((None, "a".into()), call, scene.deadline()).await;
+    assert!(answer.unwrap_err().to_string().contains("not its master"));
+    let claim = GroupCall::ClaimId { id: 2, check_code: "a-2:10911".into() };
+    caller.call_group::<Written>((None, "a".into()), claim, scene.deadline()).await.unwrap();
+    assert_eq!(scene.log.proposed(), []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_awaited_master_whose_log_is_in_doubt_is_elected_only_by_force() {
+    let (scene, change) = (lone_leader_of_a_pair(), GroupChange::Adopt { master_epoch: 2 });
+    let mut register = Register { address: "a-1:10911".into(), ..registration("a", 1, &[]) };
+    register.data_version.state_version = 2;
+    scene.log.apply(RouteCommand::Register(register));
+    let adopt = RouteCommand::ChangeGroup { cluster: "C".into(), name: "a".into(), change };
+    scene.log.apply(by(Identity::Operator { replica: 1 }, adopt));
+    assert!(scene.tables().group("a").unwrap().may_elect(1), "it is awaited");
+    for (id, force) in [(None, false), (Some(1), false), (Some(1), true)] {
+        let (caller, call) = (scene.operator(), GroupCall::Elect { id, force });
+        let answer = caller.call_group::<GroupState>((None, "a".into()), call, scene.deadline());
+        let cause = answer.await.ok().map(|state| state.group.elections[1].cause);
+        assert_eq!(cause, force.then_some(ElectionCause::Forced));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slave_that_was_silent_for_half_its_timeout_is_elected_only_by_force() {
+    let scene = lone_leader_of_a_pair();
+    sleep(310 * SECOND).await;
+    for force in [false, true] {
+        let (caller, call) = (scene.operator(), GroupCall::Elect { id: Some(2), force });
+        let answer = caller.call_group::<GroupState>((None, "a".into()), call, scene.deadline());
+        assert_eq!(answer.await.is_ok(), force);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_skips_looks_still_acts_on_each_unexpected_heartbeat() {
+    let slave = Beat { address: "a-2:10911".into(), timeout: 600 * SECOND, ..beat(2) };
+    let later = Some(Progress { epoch: 7, max_offset: 0 });
+    let impatient =
+        Beat { address: "a-1:10911".into(), timeout: SECOND, progress: None, ..beat(1) };
+    for (beat, epoch_and_members) in
+        [(Beat { progress: later, ..slave }, (7, 2)), (beat(3), (1, 3)), (impatient, (2, 2))]
+    {
+        let scene = lone_leader_of_a_pair();
+        // All notices are sent by then, and the next regular look is more than 3 s away.
+        sleep(5 * SECOND).await;
+        scene.service.controller.hear(0, "a", Beat { is_callable: false, ..beat });
+        sleep(3 * SECOND).await;
+        let group = scene.tables().group("a").map(|of| (of.master_epoch, of.members.len()));
+        assert_eq!(group, Some(epoch_and_members));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_election_that_was_decided_in_an_earlier_term_is_refused() {
+    let scene = lone_leader_of_a_pair();
+    scene.log.set_proposals(Proposals::Delay(SECOND));
+    let controller = &scene.service.controller;
+    controller.heartbeats.lock().set_unregistered("a", "a-1:10911", Some(controller.now()));
+    until_true("the election is proposed", || !scene.log.proposed().is_empty()).await;
+    controller.heartbeats.lock().set_unregistered("a", "a-1:10911", None);
+    scene.log.begin_term(3, 1);
+    scene.log.set_proposals(Proposals::Apply);
+    sleep(5 * SECOND).await;
+    assert_eq!(scene.tables().group("a").unwrap().master(), Some(1));
+}
