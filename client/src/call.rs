@@ -6,7 +6,7 @@
 //! | 429 of a replica | next replica, then Retry-After | Retry-After | Retry-After |
 //! | sent, no answer; 504 and other 5xx | next replica | next replica | **unknown** |
 //! | 503, 421, 429 of a proxy | next replica | next replica | **unknown** |
-//! | 401 of a replica to a token or certificate | each replica once | each replica once | each replica once |
+//! | 401, 403 of a replica to a token or certificate | each replica once | each replica once | each replica once |
 //! | 404 of a replica whose release lacks the call | each replica once | each replica once | each replica once |
 //! | 503 `refused` to a change of access control, or to promoting or removing a non-member | failed | failed | failed |
 //! | other 4xx | failed | failed | failed |
@@ -55,6 +55,9 @@ const MAX_PAUSE: (Duration, Duration) = (Duration::from_millis(50), Duration::fr
 /// A write is not repeated within this time before its deadline, or in the last tenth of its timeout if that is shorter.
 /// The deadline might end that attempt, and the caller would get an unknown outcome instead of the reason for the refusal.
 const REPEATED_WRITE_MIN: Duration = Duration::from_millis(250);
+
+/// A replica that has had no quorum for longer is probably cut off, because elections take less time.
+const QUORUM_AGE_MAX_MS: u64 = 5_000;
 
 /// See [`Shared::attempt_deadline`].
 const BODY_BYTES_PER_ATTEMPT_TIMEOUT: usize = 128 << 10;
@@ -168,7 +171,7 @@ impl Shared {
         }
     }
 
-    /// A write that may not be repeated has one attempt, which may take all the time of the call. Other attempts get the
+    /// An attempt at a write that must not be repeated may use all the remaining time. Other attempts get the
     /// attempt timeout, and as much again for each [`BODY_BYTES_PER_ATTEMPT_TIMEOUT`], because a large body takes longer to
     /// be sent and logged.
     fn attempt_deadline(&self, request: &Request, now: Instant, deadline: Instant) -> Instant {
@@ -220,8 +223,15 @@ impl Shared {
             }
         };
         let seen = self.observe(history.generation, &raw.freshness);
+        // A replica that has had no quorum since its start tells no age.
+        let age_ms = raw.freshness.quorum_age_ms;
+        let is_unavailable = raw.status == 503 && raw.headers.contains_key(headers::INDEX);
+        let lacks_quorum = age_ms.map_or(is_unavailable, |age_ms| age_ms > QUORUM_AGE_MAX_MS);
         let verdict = verdict::judge(request, shows_proof, raw, seen, floor);
         self.note(request, endpoint.number, &verdict);
+        if lacks_quorum {
+            self.replicas().lacks_quorum(endpoint.number);
+        }
         verdict
     }
 

@@ -1,11 +1,11 @@
 //! Which replica to ask. Pure: the time is an argument.
 //!
 //! The last replica that answered comes first. One that failed is asked only after the others for some time, which gets
-//! longer with each failure. One that says it was removed from the cluster (421) comes last of all.
+//! longer with each failure. One that says it was removed from the cluster (421) is asked only if all have said so.
 //!
 //! A client may also follow the cluster's members, because replicas are replaced and change their addresses while it runs.
 //! It prefers the replicas that it was given: they may be a load balancer, and the members' own addresses may not be
-//! reachable. It asks other members only when the given replicas are gone.
+//! reachable. It asks other members only when the given replicas are gone, or have lost their quorum.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -100,12 +100,19 @@ impl Replicas {
         }
     }
 
-    /// It did not answer, or cannot do what is asked at the moment.
+    /// It did not answer, or a watch has left it.
     pub(crate) fn failed(&mut self, number: usize, now: Instant) {
         if let Some(replica) = self.find(number) {
             let aside = MIN_ASIDE.saturating_mul(1 << replica.failures.min(16)).min(MAX_ASIDE);
             replica.failures = replica.failures.saturating_add(1);
             replica.aside_until = Some(now + aside);
+        }
+    }
+
+    /// It answers, but has been without a quorum for long. It is still asked first, but then other members are asked too.
+    pub(crate) fn lacks_quorum(&mut self, number: usize) {
+        if let Some(replica) = self.find(number) {
+            replica.failures = replica.failures.max(FAILURES_OF_ONE_GONE);
         }
     }
 

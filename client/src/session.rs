@@ -26,12 +26,12 @@ pub(crate) enum AnswerHistory {
     Same,
     /// Another history, to which the session has switched.
     Changed,
-    /// A history that the session has left since the call began. The answer must be ignored.
+    /// A history that the session has left since the attempt began. The answer must be ignored.
     Outdated,
 }
 
 impl Session {
-    /// Notes the cluster of an answer. `generation` is that of the history when the call began.
+    /// Notes the cluster of an answer. `generation` is that of the history when the attempt began.
     pub(crate) fn observe(&mut self, generation: u64, cluster: Option<&str>) -> AnswerHistory {
         let Some(known) = self.history.cluster.as_deref() else {
             self.history.cluster = cluster.map(str::to_owned);

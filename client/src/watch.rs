@@ -149,7 +149,7 @@ impl RouteWatch {
         result
     }
 
-    /// Stops watching a topic.
+    /// Stops watching a topic. If it was the only one, its last route stays in the table.
     pub fn remove(&self, topic: &str) {
         self.topics.send_if_modified(|topics| topics.remove(topic));
     }
@@ -263,6 +263,7 @@ impl WatchTask {
             self.client.look_for_members(&raw);
             let age = raw.freshness.quorum_age_ms.map(Duration::from_millis);
             if age.is_some_and(|age| age > self.options.max_quorum_age) {
+                self.client.shared.replicas().lacks_quorum(endpoint.number);
                 return Err(Cause::NoAnswer("it has lost its quorum".to_owned()));
             }
         }

@@ -30,7 +30,7 @@ pub(crate) enum Floor {
     None,
     /// Any index, and the session does not note it, because the answer does not come from the tables.
     NotIndexed,
-    /// The highest index seen when the call began.
+    /// The highest index seen when the attempt began.
     Seen,
     /// The same, or this one if it is higher. The replica is told to wait for it (`min_index`).
     Sent(u64),
@@ -55,10 +55,9 @@ pub(crate) struct Request {
     pub(crate) also_an_answer: Option<StatusCode>,
     /// Needs an administrator: it carries the admin token, if there is one.
     pub(crate) admin: bool,
-    /// What a replica refuses stays refused until an operator does something else. Other refusals may pass, for example
-    /// because a new member catches up.
+    /// Whether a replica's refusal is final. Other refusals may be temporary, as while a new member catches up.
     pub(crate) refused_for_good: bool,
-    /// Whether the replica that answers is asked first from then on. Not if one without a quorum answers just as well.
+    /// Whether the replica that answers is asked first from then on. It is false for the presence request.
     pub(crate) chooses_replica: bool,
 }
 

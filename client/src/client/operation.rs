@@ -107,7 +107,7 @@ impl Client {
     }
 }
 
-/// An administrator's write whose refusal may pass, unlike that of a [`Request::admin_change`].
+/// An administrator's write whose refusal may be temporary, unlike that of a [`Request::admin_change`].
 fn admin(method: Method, path: impl Into<String>) -> Request {
     Request::write(method, path).by_admin()
 }

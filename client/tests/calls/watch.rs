@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hyper::Method;
-use signpost_client::{Options, ReadMode, RouteTable, RouteWatch, WatchError, WatchOptions};
+use signpost_client::{
+    Client, Options, ReadMode, RouteTable, RouteWatch, WatchError, WatchOptions,
+};
 use signpost_testkit::name_cluster::{FakeCluster, Mode, Scripted, route};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -103,13 +105,18 @@ async fn survives_every_way_in_which_its_replica_can_fail() {
 
 #[tokio::test(start_paused = true)]
 async fn leaves_a_replica_that_has_lost_its_quorum() {
-    let (fake, watch) = watching(2, WatchOptions::default()).await;
-    fake.freeze(0, Some(watch.routes().index));
-    fake.state().replicas[0].quorum_age_ms = 6000;
-    fake.put_route("t", &[("b", "h:2")]);
-    let cut_off_at = Instant::now();
-    until(&watch, is("t", "b")).await;
-    assert!(cut_off_at.elapsed() < Duration::from_secs(5), "{:?}", cut_off_at.elapsed());
+    for given in [&["r0:1", "r1:1"][..], &["r0:1"]] {
+        let fake = cluster_with_route(2);
+        fake.state().members = Some((7, vec![0, 1]));
+        let client = Client::with_dialer(given, Options::default(), Arc::new(fake.clone()));
+        let watch = client.unwrap().watch(["t"], WatchOptions::default()).unwrap();
+        until(&watch, is("t", "a")).await;
+        let asked = fake.seen(&Method::GET, "/v1/routes")[0].replica;
+        fake.freeze(asked, Some(watch.routes().index));
+        fake.state().replicas[asked].quorum_age_ms = 6000;
+        fake.put_route("t", &[("b", "h:2")]);
+        timeout(Duration::from_secs(5), until(&watch, is("t", "b"))).await.expect("it has left");
+    }
 }
 
 #[tokio::test(start_paused = true)]
