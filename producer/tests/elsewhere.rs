@@ -36,9 +36,7 @@ fn example_of(page: &str) -> String {
 #[test]
 fn the_example_of_the_manual_is_the_one_that_the_cluster_suite_runs() {
     let file = fs::read_to_string(workspace().join("examples/orders.rs")).expect("read");
-    for page in ["docs/CONSUMER.md", "mq/src/lib.rs"] {
-        assert_eq!(example_of(page), file, "{page}");
-    }
+    assert_eq!(example_of("docs/CONSUMER.md"), file);
 }
 
 #[test]

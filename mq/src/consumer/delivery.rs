@@ -9,6 +9,7 @@ use tokio::time::sleep;
 
 use super::Received;
 use super::held::HeldQueue;
+use super::marks::Mark;
 use super::window::Ticket;
 
 /// The delay levels that mean something else: the broker chooses the delay, or there is no retry.
@@ -115,8 +116,18 @@ async fn failed(held: Arc<HeldQueue>, ticket: Ticket, mut message: Received, lev
             origin_topic: Some(message.topic().to_owned()),
             max_reconsume_times: Some(settings.max_retries().try_into().unwrap_or(i32::MAX)),
         };
-        match async { held.calls()?.send_back(header).await }.await {
-            Ok(()) => return held.finish(ticket),
+        let sending = async {
+            // A broker takes back whatever is at that log offset. If the log has lost its end, that is another message.
+            // A message of a batch cannot be checked, because its queue offset is not that of its record.
+            let (calls, mark) = (held.calls()?, Mark::of(&message.stored));
+            match message.is_of_batch() || mark.replaced_from(&calls).await?.is_none() {
+                true => calls.send_back(header).await.map(|()| true),
+                false => Ok(false),
+            }
+        };
+        match sending.await {
+            Ok(true) => return held.finish(ticket),
+            Ok(false) => {}
             Err(error) => held.note(Some(&error)),
         }
         NOT_TAKEN_PAUSE

@@ -108,7 +108,7 @@ pub(super) struct HeldQueue {
     pub(super) start_from: StartFrom,
     /// Cancelled when the queue is to be given up.
     pub(super) stop: CancellationToken,
-    /// Cancelled when the first try to begin has ended, however it has.
+    /// Cancelled when the first attempt to start reading has succeeded or failed.
     pub(super) tried: CancellationToken,
     /// Wakes the task when what it waits for has come: see [`State::awaited`].
     pub(super) wake: Notify,

@@ -2,12 +2,12 @@
 //! again, or the end of its broker's log was lost in a crash or a change of master.
 //!
 //! Brokers do not tell that. So the consumer remembers messages that it has read, and asks for the first offset that was
-//! stored later. If that is not behind the message, it is where the new messages begin.
+//! stored later. If that offset is not greater than the message's, the new messages begin there.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
-use signpost_remoting::message::StoredMessage;
+use signpost_remoting::message::{StoredMessage, unix_ms};
 use signpost_remoting::response;
 use tokio::time::Instant;
 
@@ -33,7 +33,16 @@ impl Mark {
 
     /// `None` means that the queue still has this message, or has deleted it for its age. Otherwise the offset at which
     /// the messages begin that have replaced it.
-    async fn replaced_from(self, calls: &QueueCalls<'_>) -> Result<Option<i64>, Error> {
+    pub(super) async fn replaced_from(self, calls: &QueueCalls<'_>) -> Result<Option<i64>, Error> {
+        // A broker that will never answer this must not keep the queue from being read.
+        let permanent = [response::NO_PERMISSION, response::REQUEST_CODE_NOT_SUPPORTED];
+        match self.look_up(calls).await {
+            Err(error) if error.code().is_some_and(|code| permanent.contains(&code)) => Ok(None),
+            other => other,
+        }
+    }
+
+    async fn look_up(self, calls: &QueueCalls<'_>) -> Result<Option<i64>, Error> {
         let later = calls.near_time(self.stored_ms.saturating_add(1)).await?;
         if later > self.offset {
             return Ok(None);
@@ -68,25 +77,6 @@ impl Marks {
     pub(super) fn are_old(&self) -> bool {
         self.checked_at.elapsed() > TRUSTED
     }
-
-    /// `None` means that the queue still has its messages. Otherwise the offset at which those begin that have replaced
-    /// them.
-    async fn replaced_from(
-        self,
-        calls: &QueueCalls<'_>,
-        connection: u64,
-    ) -> Result<Option<i64>, Error> {
-        let mut found = self.checked.replaced_from(calls).await;
-        if matches!(found, Ok(None)) && self.connection != connection {
-            found = self.latest.replaced_from(calls).await;
-        }
-        // A broker that will never answer this must not keep the queue from being read.
-        let permanent = [response::NO_PERMISSION, response::REQUEST_CODE_NOT_SUPPORTED];
-        match found {
-            Err(error) if error.code().is_some_and(|code| permanent.contains(&code)) => Ok(None),
-            other => other,
-        }
-    }
 }
 
 impl HeldQueue {
@@ -97,7 +87,11 @@ impl HeldQueue {
         let Some(marks) = marks else { return Ok(true) };
         let (calls, checked_at) = (self.calls()?, Instant::now());
         let connection = calls.connection().await?;
-        let Some(from) = marks.replaced_from(&calls, connection).await? else {
+        let mut replaced_from = marks.checked.replaced_from(&calls).await?;
+        if replaced_from.is_none() && marks.connection != connection {
+            replaced_from = marks.latest.replaced_from(&calls).await?;
+        }
+        let Some(from) = replaced_from else {
             let renewed = |now| Marks { checked: marks.latest, connection, checked_at, ..now };
             self.apply(&request, |state| state.marks = state.marks.map(renewed));
             return Ok(true);
@@ -151,7 +145,11 @@ impl HeldQueue {
         self.apply(request, |state| {
             state.has_looked_back = true;
             let Some(Pulled { records, offsets, is_moved }) = before else { return };
-            state.marks = records.first().map(|one| Marks::with(None, Mark::of(one), connection));
+            // If that message was deleted for its age, whatever replaces it is stored later than now.
+            let deleted = Mark { offset: from - 1, stored_ms: unix_ms(SystemTime::now()) };
+            let deleted = (from <= offsets.min_offset).then_some(deleted);
+            let mark = records.first().map(Mark::of).or(deleted);
+            state.marks = mark.map(|mark| Marks::with(None, mark, connection));
             // A broker tells only one pull that the group's offset was reset.
             if is_moved && (offsets.min_offset..=offsets.max_offset).contains(&(from - 1)) {
                 state.seek(offsets.next_begin_offset);

@@ -181,7 +181,7 @@ impl Member {
             }
         }
         self.at_start.retain(|queue| routed.contains(queue));
-        // From now on it is for the member that has a queue to notice what happens to it.
+        // If another member now has a queue, this one forgets its marks and its unstored progress.
         let has_no_other_holder = |queue: &MessageQueue| {
             ours.contains(queue) || !routed.contains(queue) || unknown.contains(&*queue.topic)
         };
@@ -205,8 +205,7 @@ impl Member {
         outcome
     }
 
-    /// The members of the group, as the first broker of the route lists them that has this member. `lists` has those
-    /// that brokers have told in this round.
+    /// Returns the first broker's member list that contains this member. `lists` caches the answers of this round.
     async fn members(
         &mut self,
         route: &Route,

@@ -57,7 +57,7 @@ pub(super) fn hold(
             is_given_up.cancel();
             is_idle
         };
-        // These two are never cancelled within a request, which could otherwise overtake the last ones.
+        // These two always finish their request. A cancelled one could take effect after the final commit or unlock.
         let keeping = join(keep_lock(&held, &is_given_up), keep_progress(&held, &is_given_up));
         let following = is_given_up.run_until_cancelled(follow_master(&held));
         let (is_idle, ..) = tokio::join!(reading, keeping, following);
@@ -184,7 +184,8 @@ async fn pull_all(held: &Arc<HeldQueue>) {
             continue;
         };
         // A broker that has restarted, or a new master, knows nothing of our lock.
-        if held.shared.settings.needs_locks() && error.code().is_none() {
+        let may_be_new = matches!(error, Error::Unanswered { .. } | Error::NoRoute(_));
+        if held.shared.settings.needs_locks() && may_be_new {
             held.with(doubt_lock);
             held.relock.notify_one();
         }
@@ -241,8 +242,10 @@ async fn pull(
     }
     let pulled = calls.pull(from, subscription, room, HOLD).await?;
     let (offsets, next) = (pulled.offsets, pulled.offsets.next_begin_offset);
+    // A broker tells only one pull of a reset, so that answer must not depend on a further request.
     let is_in_doubt = from > offsets.max_offset
         || ((settings.is_ordered || settings.is_pull)
+            && !pulled.is_moved
             && held.with(|state| state.marks.is_some_and(|marks| marks.are_old())));
     if is_in_doubt && !held.is_unchanged().await? {
         return Ok(());

@@ -204,8 +204,10 @@ async fn members_go_back_to_where_the_new_master_has_other_messages() {
 
     let mut broker = new_master(&mut cluster, "master", &["lost 2", "lost 3"]).await;
     let member = |group| mq.consumer(group).subscribe(TOPIC, "*");
-    let mut waiting = member("waiting").start().await.expect("started");
-    program::gets(&mut waiting, &["both 0", "both 1", "lost 2", "lost 3"]).await;
+    let mut waiting = member("waiting").leave_retries().start().await.expect("started");
+    program::gets(&mut waiting, &["both 0", "both 1"]).await;
+    let lost = program::next(&mut waiting).await;
+    program::gets(&mut waiting, &["lost 3"]).await;
     // These have no room, and so pull only when the new log is longer than the old one.
     let mut full = Vec::new();
     for builder in [member("concurrent"), member("ordered").ordered()] {
@@ -226,6 +228,8 @@ async fn members_go_back_to_where_the_new_master_has_other_messages() {
     let _broker = new_master(&mut cluster, "slave", &new).await;
     // Its pull at the frozen master would time out much later.
     timeout(PATIENCE, program::gets(&mut waiting, &new)).await.expect("it turns to the new master");
+    lost.dead_letter();
+    waiting.close().await.expect("closed");
     for (in_work, mut consumer) in full {
         in_work.ack();
         program::gets(&mut consumer, &new).await;
@@ -237,6 +241,7 @@ async fn members_go_back_to_where_the_new_master_has_other_messages() {
     copied.commit().await.expect("stored");
     puller.commit().await.expect("stored");
     program::gets(&mut program::member(&mq, "pull", TOPIC).await, &new).await;
+    mq.queues("%DLQ%waiting").await.expect_err("the message at its log offset is no dead letter");
 }
 
 /// With the HTTP API the queue leaves the routes, and is given up. With a `namesrvAddr` it stays, without its lock.
