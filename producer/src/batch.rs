@@ -84,8 +84,6 @@ fn entry_bytes_max(message: &Message) -> usize {
 mod tests {
     use super::*;
     use proptest::prelude::*;
-    use signpost_remoting::message::batch::decode;
-    use signpost_remoting::message::properties;
 
     fn ids(count: usize) -> Vec<String> {
         (0..count).map(|n| format!("{n:056}")).collect()
@@ -93,20 +91,6 @@ mod tests {
 
     fn message(body: &str) -> Message {
         Message::new("T", body.to_owned())
-    }
-
-    #[test]
-    fn each_message_keeps_its_own_properties_and_flag() {
-        let messages = [message("b1").with_tag("A"), Message { flag: 7, ..message("b22") }];
-        let (_, body) = check(&messages, &ids(2), 1000).unwrap();
-        let entries = decode(body, 10).unwrap();
-        assert_eq!(
-            entries.iter().map(|e| (e.flag, &e.body[..])).collect::<Vec<_>>(),
-            [(0, &b"b1"[..]), (7, b"b22")]
-        );
-        let get = |at: usize, name| properties::get(&entries[at].properties, name);
-        assert_eq!((get(0, "TAGS"), get(1, "TAGS")), (Some("A"), None));
-        assert_eq!(get(1, "UNIQ_KEY"), Some(ids(2)[1].as_str()));
     }
 
     #[test]

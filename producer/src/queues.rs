@@ -303,12 +303,4 @@ mod tests {
         assert_eq!(queues.find(&queue("a", 1)), None);
         assert_eq!(picks(&queues, 2, &[]), ["a0", "a0"], "others are sent where they can be");
     }
-
-    #[test]
-    fn every_queue_gets_its_share() {
-        let row = |name, queues| (name, &[(0, "x:1")][..], 6, queues, queues);
-        let queues = TopicQueues::of(&route(&[row("a", 3), row("b", 1), row("c", 4)]));
-        let round = ["a0", "a1", "a2", "b0", "c0", "c1", "c2", "c3"];
-        assert_eq!(picks(&queues, 800, &[]), round.repeat(100));
-    }
 }

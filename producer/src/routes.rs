@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use signpost_client::{RouteTable, RouteWatch, WatchError};
 use tokio::time::{Instant, timeout_at};
@@ -36,8 +36,9 @@ pub(crate) struct TopicState {
     pub(crate) name: String,
     /// Counts how often a queue of this topic was chosen, for round robin. Retries count too.
     position: AtomicUsize,
-    /// The queues that were computed last, and the route table that they were computed from.
-    computed: Mutex<Option<(Arc<RouteTable>, Arc<TopicQueues>)>>,
+    /// The queues that were computed last, and the route table that they were computed from. A table has all topics, so no
+    /// topic may keep an old one alive.
+    computed: Mutex<Option<(Weak<RouteTable>, Arc<TopicQueues>)>>,
 }
 
 impl TopicState {
@@ -109,7 +110,7 @@ impl Routes {
                 Err(_elapsed) => return Err(Cause::RouteUnknown { topic: topic.name.clone() }),
             };
         }
-        let queues = self.compute(topic, table);
+        let queues = self.compute(topic, &table);
         if queues.is_empty() {
             return Err(Cause::NoRoute { topic: topic.name.clone() });
         }
@@ -127,10 +128,10 @@ impl Routes {
     }
 
     /// Computes the topic's queues, but only once for each table: there are many sends, and few changes.
-    fn compute(&self, topic: &TopicState, table: Arc<RouteTable>) -> Arc<TopicQueues> {
+    fn compute(&self, topic: &TopicState, table: &Arc<RouteTable>) -> Arc<TopicQueues> {
         let mut computed = topic.computed.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((of, queues)) = &*computed
-            && Arc::ptr_eq(of, &table)
+            && of.as_ptr() == Arc::as_ptr(table)
         {
             return Arc::clone(queues);
         }
@@ -143,7 +144,7 @@ impl Routes {
             (None, None) => TopicQueues::default(),
         };
         let queues = Arc::new(queues);
-        *computed = Some((table, Arc::clone(&queues)));
+        *computed = Some((Arc::downgrade(table), Arc::clone(&queues)));
         queues
     }
 }

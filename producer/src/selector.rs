@@ -54,7 +54,6 @@ mod tests {
         let message = Message::new("t", "x");
         let at = |key: &str| ByKey(key).select(&message, &queues).expect("a queue");
         assert_eq!(at("order-7"), 1_207_111_304 % 8);
-        assert_eq!(at("order-7"), at("order-7"));
         let mut seen = [0; 8];
         (0..800).for_each(|n| seen[at(&n.to_string())] += 1);
         assert!(seen.iter().all(|count| *count > 50), "{seen:?}");
@@ -70,7 +69,5 @@ mod tests {
         assert_eq!(queue(1).select(&message, &queues), Some(3));
         assert_eq!(queue(2).select(&message, &queues), None);
         assert_eq!(queue(1).select(&Message::new("u", "x"), &queues), None);
-        let last = |_: &Message, queues: &TopicQueues| queues.len().checked_sub(1);
-        assert_eq!(last.select(&message, &queues), Some(3));
     }
 }

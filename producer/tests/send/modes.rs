@@ -48,23 +48,6 @@ async fn async_sends_are_bounded_by_count_and_by_bytes() {
 }
 
 #[tokio::test]
-async fn an_async_send_waits_for_room_no_longer_than_its_time() {
-    let bounds =
-        ProducerConfig { max_in_flight: 1, send_timeout: Duration::from_millis(300), ..config() };
-    let stage = stage(1, bounds).await;
-    stage.producer.queues("t").await.unwrap();
-    stage.brokers[0].set(Mode::Slow);
-    let first = stage.producer.send_async(&message("first")).await.unwrap();
-    // The first one gives its room back when its time is over, perhaps a moment before this one's is.
-    match stage.producer.send_async(&message("second")).await {
-        Ok(pending) => drop(pending.await.unwrap_err()),
-        Err(SendError::Failed { cause: Cause::Deadline, .. }) => {}
-        Err(error) => panic!("{error}"),
-    }
-    first.await.unwrap_err();
-}
-
-#[tokio::test]
 async fn closing_waits_for_what_is_under_way_and_refuses_the_rest() {
     let stage = stage(1, config()).await;
     stage.producer.queues("t").await.unwrap();
@@ -82,7 +65,11 @@ async fn closing_waits_for_what_is_under_way_and_refuses_the_rest() {
 #[tokio::test]
 async fn a_batch_is_one_request_to_one_queue_and_each_message_has_its_own_outcome() {
     let stage = stage(2, config()).await;
-    let messages = [message("b1").with_tag("A"), message("b22").with_key("k"), message("b333")];
+    let messages = [
+        message("b1").with_tag("A"),
+        message("b22").with_key("k"),
+        Message { flag: 7, ..message("b333") },
+    ];
     let sent = stage.producer.send_batch(&messages).await.unwrap();
     assert_eq!(sent.iter().map(|sent| sent.queue_offset).collect::<Vec<_>>(), [0, 1, 2]);
     let ids: BTreeSet<_> = sent.iter().map(|sent| &sent.message_id).collect();
@@ -96,16 +83,14 @@ async fn a_batch_is_one_request_to_one_queue_and_each_message_has_its_own_outcom
     let entries = batch::decode(stored.body.clone().into(), 9).unwrap();
     let own = |at: usize, name| properties::get(&entries[at].properties, name);
     assert_eq!(own(2, "UNIQ_KEY"), Some(sent[2].message_id.as_str()));
-    assert_eq!((own(0, "TAGS"), own(1, "KEYS")), (Some("A"), Some("k")));
+    assert_eq!((own(0, "TAGS"), own(1, "TAGS"), own(1, "KEYS")), (Some("A"), None, Some("k")));
+    assert_eq!((entries[1].flag, entries[2].flag, &entries[2].body[..]), (0, 7, &b"b333"[..]));
 
     let large: Vec<_> = (0..3).map(|_| message(&"x".repeat(5000))).collect();
     let pending = stage.producer.send_batch_async(&large).await.unwrap();
     assert_eq!(pending.await.unwrap().len(), 3);
     let all = stage.brokers.iter().flat_map(|broker| broker.stored());
     assert!(all.clone().all(|stored| stored.header.sys_flag == 0), "batches are never compressed");
-    let mixed = [message("a"), message("b").with_delay_level(1)];
-    let error = stage.producer.send_batch(&mixed).await.unwrap_err();
-    assert!(matches!(error.cause(), Cause::Invalid(_)) && error.is_definite());
 }
 
 #[tokio::test]

@@ -72,7 +72,9 @@ async fn a_producer_may_use_more_topics_in_its_life_than_it_can_watch_at_once() 
     let is_watched = |name: &String| stage.producer.routes().borrow().routes.contains_key(name);
     assert!(is_watched(&names[0]), "it was used again and again");
     assert!(!is_watched(&names[1]));
+    let former_table = std::sync::Arc::downgrade(&stage.producer.routes().borrow());
     stage.producer.send(&Message::new(&names[1], "again")).await.unwrap();
+    until_true("no topic keeps the former table", || former_table.strong_count() == 0).await;
 }
 
 #[tokio::test]

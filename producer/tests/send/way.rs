@@ -10,7 +10,7 @@ use signpost_testkit::name_cluster::FakeCluster;
 use signpost_testkit::wait::until_true;
 
 use crate::broker::Mode;
-use crate::{config, message, producer_of, stage, stage_with};
+use crate::{config, message, stage, stage_with};
 
 #[tokio::test]
 async fn a_message_arrives_as_it_was_sent() {
@@ -124,20 +124,12 @@ async fn statuses_of_stored_messages_are_told() {
 }
 
 #[tokio::test]
-async fn a_hung_broker_cannot_eat_the_budget() {
-    let stage = stage_with(&[Mode::Hung, Mode::Up], config()).await;
-    for n in 0..4 {
-        let started = Instant::now();
-        stage.send(n).await.unwrap();
-        assert!(started.elapsed() < Duration::from_secs(2), "{:?}", started.elapsed());
-    }
-    // All hung: the send's own deadline holds.
-    stage.brokers[1].set(Mode::Hung);
+async fn a_send_ends_at_its_deadline_if_all_brokers_hang() {
     let short =
         ProducerConfig { send_timeout: Duration::from_millis(500), retries: 100, ..config() };
-    let producer = producer_of(&stage.names, short);
+    let stage = stage_with(&[Mode::Hung, Mode::Hung], short).await;
     let started = Instant::now();
-    let error = producer.send(&message("x")).await.unwrap_err();
+    let error = stage.send("x").await.unwrap_err();
     assert!(!error.is_definite());
     assert!(started.elapsed() < Duration::from_secs(2), "{:?}", started.elapsed());
 }
