@@ -17,7 +17,7 @@ use signpost_client::{
 use signpost_remoting::message::StoredMessage;
 use signpost_remoting::server::SecuredListener;
 use tokio::net::{TcpListener, lookup_host};
-use tokio::sync::{Mutex as AsyncMutex, mpsc};
+use tokio::sync::{Mutex as AsyncMutex, Semaphore, mpsc};
 use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::{AbortOnDropHandle, TaskTracker};
@@ -260,6 +260,7 @@ fn open(
         held,
         schedule,
         metrics: Metrics::new(now_ms),
+        waiting_bytes: Arc::new(Semaphore::new(config.pending_max.min(Semaphore::MAX_PERMITS))),
         reads: ConcurrencyLimit::new(config.reads_at_once as usize, config.reads_max),
         store_host: ([0, 0, 0, 0], 0).into(),
         next_queue: AtomicU32::new(0),

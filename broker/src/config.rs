@@ -127,7 +127,7 @@ pub struct BrokerConfig {
     /// Largest body of a message, 8MiB at most
     #[arg(long, value_name = "BYTES", default_value = "4MiB", value_parser = parse_bytes::<u64>)]
     pub message_size_max: u64,
-    /// Bytes of messages that wait to be stored; beyond it sends are answered SYSTEM_BUSY
+    /// Bytes of messages that wait to be stored, and as many that wait for their topic; beyond it sends are answered SYSTEM_BUSY
     #[arg(long, value_name = "BYTES", default_value = "64MiB", value_parser = parse_bytes::<usize>)]
     pub pending_max: usize,
     /// Reads of messages at once

@@ -83,7 +83,7 @@ impl HeldPulls {
         self.count.load(Ordering::Acquire)
     }
 
-    /// Wakes the pulls that wait for this message, which can be read from now on.
+    /// Wakes the pulls that wait for this message. In a group it may not be confirmed yet.
     pub(crate) fn arrived(&self, message: &StoredMessage) {
         if message.topic == SCHEDULE_TOPIC {
             self.delayed.notify_one();

@@ -169,7 +169,7 @@ fn undelayed(message: StoredMessage) -> Option<StoredMessage> {
 impl Service {
     /// Delivers messages that are due, until the token is cancelled.
     pub(crate) async fn deliver_delayed(self: Arc<Self>, stop: CancellationToken) {
-        // The start has read the same file. Without it messages are delivered twice, and none is lost.
+        // If the file cannot be read, delivery starts from the beginning: messages may come twice, but none is lost.
         let mut progress = self.schedule.progress().unwrap_or_default();
         let mut written = (progress.clone(), Instant::now());
         // An earlier process, or a former master, may have had more levels.
@@ -333,12 +333,8 @@ mod tests {
         let mut waiting = message("DELAY\u{1}2\u{2}");
         schedule.delay_if_asked(&mut waiting).unwrap();
         assert_eq!((&*waiting.topic, waiting.queue_id), (SCHEDULE_TOPIC, 1));
-        // Sent back after its delivery, it goes through here a second time.
-        let mut back = undelayed(waiting).unwrap();
+        let back = undelayed(waiting).unwrap();
         assert_eq!((&*back.topic, back.queue_id, back.prepared_transaction_offset), ("T", 3, 0));
-        back.topic = "%RETRY%g".to_owned();
-        schedule.delay_if_asked(&mut back).unwrap();
-        assert_eq!(undelayed(back).unwrap().topic, "%RETRY%g");
     }
 
     #[test]

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 use parking_lot::Mutex;
 use signpost_remoting::{Connection, response};
-use tokio::sync::Mutex as AsyncMutex;
+use tokio::sync::{Mutex as AsyncMutex, Semaphore};
 use tokio_util::task::TaskTracker;
 
 use crate::attributes::TopicAttributes;
@@ -58,6 +58,8 @@ pub(crate) struct Service {
     pub(crate) held: Arc<HeldPulls>,
     pub(crate) schedule: Schedule,
     pub(crate) metrics: Metrics,
+    /// Bounds the bytes of sends that cannot be handed to the store at once.
+    pub(crate) waiting_bytes: Arc<Semaphore>,
     /// Bounds the reads of the store.
     pub(crate) reads: ConcurrencyLimit,
     /// The broker's address as clients know it, which is part of every message and its id.

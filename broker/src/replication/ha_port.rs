@@ -24,7 +24,7 @@ const CONNECTIONS_MAX: usize = 128;
 const BLOCK_BYTES: u64 = 256 * 1024;
 /// Bytes that are no further from the end of the log were written just now, and are read without waiting for the disk.
 const RECENT_BYTES: u64 = 4 * 1024 * 1024;
-/// An idle slave gets a heartbeat after the first time, and after the second one if it lacks the confirm offset.
+/// The pause before an idle slave gets a heartbeat, and the shorter pause if it lacks the latest confirm offset.
 const HEARTBEAT: (Duration, Duration) = (Duration::from_secs(1), Duration::from_millis(20));
 
 /// Accepts slaves for ever, and serves them while this broker is the master.

@@ -38,7 +38,7 @@ pub(super) struct SlaveState {
     /// How far it has the log.
     pub(super) has: u64,
     pub(super) is_in_set: bool,
-    /// A slave that does not may still be in the set, for the sake of its minimum size.
+    /// A slave that lags may stay in the set, so that the set keeps its minimum size.
     pub(super) keeps_up: bool,
 }
 
@@ -131,7 +131,7 @@ impl InSync {
         }
     }
 
-    /// Draws the conclusions from all that has happened, and returns the confirm offset: None if all is confirmed. No
+    /// Updates each slave's lag, and returns the confirm offset, or `None` if no slave is waited for. No
     /// message beyond `end` may have been confirmed so far.
     pub(super) fn confirm_offset(&mut self, end: u64, now: Duration) -> Option<u64> {
         for slave in self.slaves.values_mut() {
@@ -173,14 +173,15 @@ impl InSync {
         let ready = self.slaves.iter().filter(|(_, slave)| slave.is_joining && has_all(slave));
         let members = self.agreed.iter().chain(ready.map(|(id, _)| id)).copied();
         let mut wanted: BTreeSet<u64> = members.filter(|id| self.keeps_up(*id, now)).collect();
-        // Nothing is confirmed without them, so they can still be elected when they are back.
+        // Lagging slaves stay if the minimum needs them. Nothing is confirmed without them, so they can be elected.
         let missing = self.rules.min.saturating_sub(wanted.len());
         wanted.extend((&self.agreed - &wanted).into_iter().take(missing));
         if wanted != self.agreed {
             self.asked.clone_from(&wanted);
             return Some(Wish::Set(self.epoch, wanted));
         }
-        let mut doubtful = self.doubtful.difference(&self.agreed);
+        // Only a new epoch ends the wait for a doubtful slave. An asynchronous master does not wait.
+        let mut doubtful = self.doubtful.difference(&self.agreed).filter(|_| self.rules.is_sync);
         doubtful.any(|id| !self.keeps_up(*id, now)).then_some(Wish::Election)
     }
 

@@ -1,5 +1,5 @@
 //! A broker as the member of a group: the master sends its log to the slaves, and acknowledges what the in-sync set has
-//! (docs/GROUPS.md).
+//! (docs/REPLICATION.md).
 //!
 //! | file | holds |
 //! | --- | --- |

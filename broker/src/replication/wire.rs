@@ -60,7 +60,7 @@ impl Hello {
         frame
     }
 
-    /// A slave that asks for the last file alone gets the whole log: it could be elected.
+    /// The flag "from the last file" is ignored, because a slave that may be elected needs the whole log.
     pub(super) fn decode(frame: &[u8; HELLO_BYTES]) -> io::Result<Self> {
         let mut frame = expect_state(frame, HANDSHAKE)?;
         frame.advance(2);

@@ -26,7 +26,7 @@ const BYTES_DEFAULT: usize = 256 * 1024;
 const BYTES_MAX: usize = 4 * 1024 * 1024;
 /// A pull is held no longer, whatever is asked for. Stock clients give up after 30 s.
 const HOLD_MAX: Duration = Duration::from_secs(60);
-/// A slave holds a pull for messages that it lacks no longer, if the master may have sent the consumer there. The
+/// With `--slave-reads`, a slave holds a pull for messages that it lacks at most this long. The
 /// consumer then goes back. Without any pause, one that knows no master would ask in a busy loop.
 const HOLD_WHEN_LACKING: Duration = Duration::from_millis(50);
 

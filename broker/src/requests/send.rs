@@ -8,6 +8,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Instant;
 
+use futures_util::FutureExt as _;
 use signpost_remoting::message::id::offset_id;
 use signpost_remoting::message::{
     MAX_PROPERTIES_BYTES, StoredMessage, batch, properties, sys_flag,
@@ -52,8 +53,14 @@ impl Service {
         {
             return Ok(Reply::Later(Box::pin(self.store_send(connection, send, &topic)?)));
         }
+        let bytes: usize = send.messages.iter().map(StoredMessage::encoded_bytes).sum();
+        let bytes = bytes.min(self.config.pending_max).try_into().unwrap_or(u32::MAX);
+        let room = self.waiting_bytes.clone().try_acquire_many_owned(bytes).map_err(|_| {
+            Refused::new(response::SYSTEM_BUSY, "too many messages wait for their topics")
+        })?;
         // This task goes on even if the sender disconnects.
-        let task = self.tasks.spawn(self.clone().find_topic_and_store(connection.clone(), send));
+        let storing = self.clone().find_topic_and_store(connection.clone(), send);
+        let task = self.tasks.spawn(storing.inspect(|_| drop(room)));
         Ok(Reply::Later(Box::pin(async move {
             // After a panic the outcome is unknown, and a closed connection tells the sender so.
             let answer = task.await.inspect_err(|_| connection.close()).ok()?;
@@ -87,6 +94,8 @@ impl Service {
                 }
             }
         }
+        // The group may have changed during the waits above.
+        self.may_change()?;
         Ok(self.store_send(connection, send, &topic)?.await)
     }
 

@@ -80,6 +80,8 @@ impl Service {
         message.store_host = self.store_host;
         let _removal_blocked = self.topics.block_removal(&message.topic)?;
         self.schedule.delay_if_asked(&mut message)?;
+        // The group may have changed during the waits above.
+        self.may_change()?;
         Ok(Some(self.storing(|store| store.append(vec![message]))?))
     }
 

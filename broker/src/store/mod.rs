@@ -91,8 +91,7 @@ const LOG_DIRECTORY: &str = "commitlog";
 /// The maximum number of bytes of one append, and so of one record.
 const MAX_APPEND_BYTES: usize = 16 * 1024 * 1024;
 
-/// Is called with each message, in the order of the log. A start calls it for each message that it replays. After that
-/// it is called for each new message when it is in its queue, and before it is acknowledged.
+/// Is called with each new message, in the order of the log: when it is in its queue, and before it is acknowledged.
 pub(crate) type OnMessage = Box<dyn FnMut(&StoredMessage) + Send>;
 
 /// The open store. Appends go through one writer thread.
@@ -152,7 +151,8 @@ impl Store {
         let total = self.pending_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;
         // This subtracts the bytes again when it is dropped.
         let pending = PendingMessages { messages, bytes, total: self.pending_bytes.clone() };
-        if total > limit {
+        // One append alone always fits, or a lowered limit would block a large delayed message and all after it.
+        if total > limit.max(bytes) {
             return Err(StoreError::Busy { pending: total, limit });
         }
         let (reply, stored) = oneshot::channel();

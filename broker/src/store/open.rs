@@ -1,5 +1,5 @@
 //! What a start does: it takes queues and index as of the last checkpoint, replays the log from there, cuts off a batch
-//! that was never acknowledged, and starts the threads.
+//! that was never synced, and starts the threads.
 
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -76,11 +76,11 @@ impl Store {
     }
 
     /// Opens the store on a disk. It replays the log from the last checkpoint on, or the whole log if there is none,
-    /// and cuts off a batch that was never acknowledged. It refuses to start if the log is damaged.
+    /// and cuts off a batch that was never synced. It refuses to start if the log is damaged.
     pub(crate) fn open_on(
         disk: impl Disk,
         options: StoreOptions,
-        mut on_message: OnMessage,
+        on_message: OnMessage,
     ) -> Result<(Self, Recovery), StoreError> {
         let disk: Arc<dyn Disk> = Arc::new(disk);
         let derived = Arc::new(Derived::new(disk.clone(), options));
@@ -102,11 +102,8 @@ impl Store {
         {
             require_message_at(&*disk, newest)?;
         }
-        let mut on_batch = |batch: &[StoredMessage], end: u64| {
-            take_in(&derived, batch, end, replica.is_some())?;
-            batch.iter().for_each(&mut on_message);
-            Ok(())
-        };
+        let mut on_batch =
+            |batch: &[StoredMessage], end| take_in(&derived, batch, end, replica.is_some());
         let replayed = replay(&*disk, options.log_id, log_min, from, &mut on_batch)?;
         let end = replayed.end;
         derived.queues.write().log_end = end;

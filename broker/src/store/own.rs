@@ -1,4 +1,4 @@
-//! Records that the store writes for itself: commit marks, deletions of topics, and the ends of queues. They are
+//! Records that the store writes for itself: commit marks, table changes, topic deletions, and the ends of queues. They are
 //! messages of topics that nobody may send to. So the log contains only RocketMQ's records, and queues can be rebuilt
 //! from the log alone.
 

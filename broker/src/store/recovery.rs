@@ -1,7 +1,7 @@
 //! Replays the log at a start, batch by batch, from the offset that queues and index have reached.
 //!
 //! A batch is valid if its commit mark is right. The log ends before the first batch that is not valid. Usually such a
-//! batch was being written, or not synced yet, when the machine stopped. It was never acknowledged, so it is cut off.
+//! batch was being written, or not synced yet, when the machine stopped. It is cut off.
 //!
 //! It is different if another segment follows, or a later mark that says that the log was synced beyond this place.
 //! Then the batch was acknowledged, and has been damaged since. Damage is never cut off: the start is refused.

@@ -85,7 +85,7 @@ impl Store {
         self.append_own(own::bare_message(own::TABLE_CHANGE_TOPIC, change))
     }
 
-    /// Notes on the disk how far consumers may read, so that they may after a restart without a master, too. It also
+    /// Saves the confirm offset, so that consumers can read after a restart even without a master. It also
     /// notes how far the log is synced, so that a start can tell damage from an interrupted write.
     pub(crate) async fn keep_confirmed(&self) -> Result<(), StoreError> {
         self.in_writer(Writer::keep_confirmed).await

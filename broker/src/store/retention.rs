@@ -213,23 +213,12 @@ impl Derived {
         let mut moved = Vec::new();
         for (topic, queue_id) in all {
             let bounds = self.queues.read().bounds(&topic, queue_id);
-            let (mut low, mut high) = (bounds.min_offset, bounds.max_offset);
-            while low < high {
-                // The first entry is checked first, because usually it is new enough.
-                let middle = if low == bounds.min_offset { low } else { low + (high - low) / 2 };
-                let Some(entry) = self.entry(&topic, queue_id, middle)? else {
-                    // The topic has been deleted meanwhile.
-                    low = bounds.min_offset;
-                    break;
-                };
-                match entry.physical_offset < log_offset {
-                    true => low = middle + 1,
-                    false => high = middle,
-                }
-            }
-            if low == bounds.min_offset {
+            // The first entry is checked first, because usually it is new enough.
+            let first = self.entry(&topic, queue_id, bounds.min_offset)?;
+            if first.is_none_or(|first| first.physical_offset >= log_offset) {
                 continue;
             }
+            let low = self.first_beyond(&topic, queue_id, bounds, log_offset)?;
             let mut queues = self.queues.write();
             let queue = queues.queue_mut(&topic, queue_id);
             // A new topic of the same name must not be changed.

@@ -16,7 +16,7 @@ const PATIENCE: Duration = Duration::from_secs(20);
 
 #[tokio::test]
 async fn sends_beyond_the_bound_are_busy_and_what_was_acknowledged_is_there() {
-    let stage = Stage::start(&["--pending-max=96KiB"]).await;
+    let stage = Stage::start_knowing(Names::start().await, &["T"], &["--pending-max=96KiB"]).await;
     let producer = stage.producer();
     let mut acknowledged = BTreeSet::new();
     let mut busy = 0;
@@ -43,6 +43,16 @@ async fn sends_beyond_the_bound_are_busy_and_what_was_acknowledged_is_there() {
     let stored = stage.stop().await;
     assert_eq!(stored.len(), acknowledged.len(), "what was refused is not stored");
     assert_eq!(stored.into_iter().map(|one| one.body).collect::<BTreeSet<_>>(), acknowledged);
+}
+
+#[tokio::test]
+async fn sends_that_wait_for_their_topic_are_bounded_too() {
+    let stage = Stage::start(&["--pending-max=96KiB"]).await;
+    stage.names.asked.lock().is_read_only = true;
+    let (producer, body) = (stage.producer(), "x".repeat(15_000));
+    let answers = join_all((0..20).map(|_| producer.send("New", 0, &body))).await;
+    let remarks = answers.iter().filter_map(|answer| answer.remark.as_ref());
+    assert_eq!(remarks.filter(|why| why.contains("wait for their topics")).count(), 14);
 }
 
 #[tokio::test]

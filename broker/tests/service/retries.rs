@@ -155,24 +155,14 @@ async fn a_client_may_send_the_retry_itself() {
 }
 
 #[tokio::test]
-async fn a_delayed_message_whose_topic_has_gone_is_dropped() {
-    let stage = Stage::start(&[SHORT]).await;
-    let (producer, consumer) = (stage.producer(), stage.consumer(&["T", "U"]).await);
-    producer.store("T", 0, &["creates the topic"]).await;
-    producer.store_delayed("T", 2, "1", "nowhere to go").await;
-    assert_eq!(consumer.call(215, &[("topic", "T")]).await.code, 0);
-    producer.store_delayed("U", 0, "1", "goes on").await;
-    assert_eq!(consumer.first("U", 0, 0).await.body, "goes on");
-    assert_eq!(consumer.pull("T", 0, 0).await.code, 17);
-}
-
-#[tokio::test]
-async fn a_delayed_message_does_not_reach_the_next_topic_of_its_name() {
+async fn a_delayed_message_of_a_deleted_topic_is_dropped_even_if_the_name_is_used_again() {
     let stage = Stage::start(&["--delay-levels=3s"]).await;
-    stage.producer().store("T", 0, &["creates the topic"]).await;
-    stage.producer().store_delayed("T", 2, "1", "of the former topic").await;
-    assert_eq!(stage.consumer(&["T"]).await.call(215, &[("topic", "T")]).await.code, 0);
+    for topic in ["Gone", "T"] {
+        stage.producer().store_delayed(topic, 2, "1", "of the former topic").await;
+        assert_eq!(stage.producer().call(215, &[("topic", topic)]).await.code, 0);
+    }
     stage.producer().store_delayed("T", 2, "1", "of the new topic").await;
     let stage = stage.crash().await;
     assert_eq!(stage.consumer(&["T"]).await.first("T", 2, 0).await.body, "of the new topic");
+    assert_eq!(stage.consumer(&["Gone"]).await.pull("Gone", 2, 0).await.code, 17);
 }

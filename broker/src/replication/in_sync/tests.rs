@@ -166,6 +166,8 @@ fn a_lost_request_for_a_slave_that_is_gone_needs_an_election() {
     master.disconnected(2, 2);
     assert_eq!(master.confirm_offset(20, now), Some(10));
     assert_eq!(master.wish(now), Some(Wish::Election));
+    master.rules.is_sync = false;
+    assert_eq!(master.wish(now), None);
 }
 
 #[test]

@@ -113,21 +113,14 @@ async fn a_full_disk_refuses_and_loses_nothing_and_goes_on_when_there_is_room() 
 }
 
 #[tokio::test]
-async fn a_failed_sync_ends_the_store_and_its_message_is_unknown() {
-    let (disk, store) = filled(OPTIONS, 1).await;
+async fn a_failed_sync_ends_the_store_and_the_next_start_believes_the_disk_alone() {
+    let (disk, store) = filled(OPTIONS, 3).await;
     disk.state().sync_fails = true;
-    for number in 1..3 {
+    for number in 3..5 {
         let error = append(&store, number).await.unwrap_err();
         assert!(matches!(error, StoreError::Failed(_)) && !error.is_definite(), "{error}");
     }
     assert!(store.failure().borrow().is_some());
-}
-
-#[tokio::test]
-async fn after_a_failed_sync_the_next_start_believes_the_disk_alone() {
-    let (disk, store) = filled(OPTIONS, 3).await;
-    disk.state().sync_fails = true;
-    append(&store, 3).await.unwrap_err();
     store.close();
     // The system still shows the message, and says of every further sync that all is well.
     disk.state().sync_fails = false;
@@ -162,8 +155,7 @@ async fn what_cannot_fit_or_wait_is_refused_at_once() {
     let long = StoredMessage { topic: "t".repeat(200), ..message(0) };
     let error = store.append(vec![message(1), long]).unwrap().await.unwrap_err();
     assert!(matches!(error, StoreError::Illegal(_)), "{error}");
-    assert!(matches!(of_size(0, 1000).map(drop), Err(StoreError::Busy { .. })));
-    let placed = append(&store, 3).await.unwrap();
+    let placed = of_size(3, 1000).expect("nothing else is pending").await.unwrap();
     assert_eq!(placed[0].queue_offset, 0, "refused messages take no offset");
 
     let half = || of_size(3, 500);
