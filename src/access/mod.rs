@@ -109,8 +109,7 @@ pub(crate) async fn run(options: &AccessArgs, format: Format) -> Result<u8, Fail
 }
 
 async fn read(client: &Client, freshness: Freshness) -> Result<AccessStatus, Failure> {
-    let answer = client.access_status(freshness.mode()).await;
-    answer.map(|answer| answer.value).map_err(|error| freshness.unanswered(error))
+    freshness.value_of(client.access_status(freshness.mode()).await)
 }
 
 /// An empty list of refusals says nothing about a broker that has not called since the list began: at the change to

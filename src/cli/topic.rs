@@ -94,11 +94,10 @@ pub(crate) async fn run(options: &TopicArgs, format: Format) -> Result<u8, Failu
             output::answer(format, &changed, || text + &missing(&changed))?;
         }
         TopicAction::List { freshness } => {
-            let answer = client.topics(freshness.mode()).await;
-            let answer = answer.map_err(|error| freshness.unanswered(error))?;
+            let list = freshness.value_of(client.topics(freshness.mode()).await)?;
             let mut table = Table::new(["TOPIC"]);
-            answer.value.topics.iter().for_each(|topic| table.row([topic]));
-            output::answer(format, &answer.value, || table.to_string())?;
+            list.topics.iter().for_each(|topic| table.row([topic]));
+            output::answer(format, &list, || table.to_string())?;
         }
     }
     Ok(OK)

@@ -97,7 +97,9 @@ async fn without_a_quorum_messages_are_shown_and_other_answers_say_how_to_read_a
         ended.exits(1, &[&cluster.http(leader).to_string(), "503", "--consistency local"]);
         assert!(!ended.stderr.contains("surely not done"), "a read does nothing: {ended:?}");
     }
-    cluster.signpost("brokers --consistency local").await.ok();
+    for line in ["brokers --consistency local", "topic list --consistency local"] {
+        cluster.signpost(line).await.exits(0, &["a local answer"]);
+    }
 }
 
 #[tokio::test]
