@@ -13,7 +13,7 @@ use super::request::{ApiRequest, read_options};
 use super::{ApiState, names};
 use crate::answers::milliseconds;
 use crate::errors::{Missing, ServiceError};
-use crate::reads::{RouteAnswer, RouteAnswers, WaitForChange};
+use crate::reads::{RouteAnswers, WaitForChange};
 use crate::routes::command::Topic;
 
 /// `GET /v1/routes/{topic}`: one route. With `index` and `wait` it is answered when it has changed.
@@ -29,7 +29,7 @@ pub(super) async fn many(request: ApiRequest) -> HttpResult {
     let query = Query::parse(query.as_deref(), known)?;
     let topics = topics_of(&query, api.config.limits.topics_per_read)?;
     let (answers, headers) = api.routes(&deadline, &query, &topics).await?;
-    Ok(headers.encoded_json(joined(&answers)))
+    Ok(headers.encoded_json(joined(&topics, &answers.routes)))
 }
 
 impl ApiState {
@@ -45,7 +45,7 @@ impl ApiState {
         let topics = [topic];
         let (answers, headers) = self.routes(deadline, &query, &topics).await?;
         let [topic] = topics;
-        if let Some(RouteAnswer { json: Some(json), .. }) = answers.routes.into_iter().next() {
+        if let Some(Some(json)) = answers.routes.into_iter().next() {
             return Ok(headers.encoded_json(json));
         }
         let missing = Missing::Topic { topic, modified: answers.modified };
@@ -98,18 +98,19 @@ fn topics_of(query: &Query<'_>, max: usize) -> Checked<Vec<Topic>> {
 }
 
 /// Joins routes that are already encoded as JSON into one body, `{"routes":{…}}`.
-fn joined(answers: &RouteAnswers) -> Bytes {
-    let part =
-        |answer: &RouteAnswer| answer.topic.len() + 8 + answer.json.as_ref().map_or(0, Bytes::len);
-    let mut json = BytesMut::with_capacity(16 + answers.routes.iter().map(part).sum::<usize>());
+fn joined(topics: &[Topic], routes: &[Option<Bytes>]) -> Bytes {
+    let parts = || topics.iter().zip(routes);
+    let sizes =
+        parts().map(|(topic, route)| topic.len() + 8 + route.as_ref().map_or(0, Bytes::len));
+    let mut json = BytesMut::with_capacity(16 + sizes.sum::<usize>());
     json.put_slice(b"{\"routes\":{");
-    for (at, answer) in answers.routes.iter().enumerate() {
+    for (at, (topic, route)) in parts().enumerate() {
         if at > 0 {
             json.put_u8(b',');
         }
-        json.put_slice(serde_json::to_string(&answer.topic).expect("text").as_bytes());
+        json.put_slice(serde_json::to_string(topic).expect("text").as_bytes());
         json.put_u8(b':');
-        json.put_slice(answer.json.as_deref().unwrap_or(b"null"));
+        json.put_slice(route.as_deref().unwrap_or(b"null"));
     }
     json.put_slice(b"}}");
     json.freeze()

@@ -67,24 +67,14 @@ pub(crate) struct WaitForChange {
     pub(crate) until: Instant,
 }
 
-/// One topic's part of an answer.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct RouteAnswer {
-    pub(crate) topic: Topic,
-    /// Its route as RocketMQ's JSON. `None` means that the topic does not exist.
-    pub(crate) json: Option<Bytes>,
-    /// The index of the route's last change. For a deleted topic, it is the index of the deletion. A replica forgets
-    /// deletions below a certain index, the floor. For a topic that does not exist and has no remembered deletion, this
-    /// is the floor.
-    pub(crate) modified: Index,
-}
-
 /// Routes at one index.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct RouteAnswers {
-    /// In the order in which they were asked for.
-    pub(crate) routes: Vec<RouteAnswer>,
-    /// The highest of all `modified`.
+    /// Each topic's route as RocketMQ's JSON, in the order of the topics. `None` means that the topic does not exist.
+    pub(crate) routes: Vec<Option<Bytes>>,
+    /// The index of the last change of any of them. For a deleted topic, the index of the deletion counts. A replica
+    /// forgets deletions below a certain index, the floor. For a topic that does not exist and has no remembered
+    /// deletion, the floor counts.
     pub(crate) modified: Index,
     pub(crate) freshness: Freshness,
 }
@@ -270,12 +260,9 @@ impl Reads {
     }
 
     fn answer(&self, topics: &[Topic], view: &View) -> RouteAnswers {
-        let answer = |topic: &Topic| {
-            let (json, modified) = self.cache.route(topic, RouteForm::PLAIN, view);
-            RouteAnswer { topic: topic.clone(), json, modified }
-        };
-        let routes: Vec<RouteAnswer> = topics.iter().map(answer).collect();
-        let modified = routes.iter().map(|route| route.modified).max().unwrap_or(0);
+        let route = |topic: &Topic| self.cache.route(topic, RouteForm::PLAIN, view);
+        let (routes, changes): (_, Vec<Index>) = topics.iter().map(route).unzip();
+        let modified = changes.into_iter().max().unwrap_or(0);
         RouteAnswers { routes, modified, freshness: self.rounds.freshness(view.applied) }
     }
 }

@@ -114,7 +114,7 @@ async fn answers_are_made_once_for_each_change() {
     scene.put("a", 1, &["T"]);
     let json = async || {
         let answers = scene.route(Consistency::Local, None).await.expect("no panic").expect("read");
-        answers.routes[0].json.clone().expect("exists")
+        answers.routes[0].clone().expect("exists")
     };
     let (first, second) = (json().await, json().await);
     assert_eq!(first.as_ptr(), second.as_ptr(), "the very same bytes");
