@@ -184,7 +184,8 @@ pub(crate) async fn run(options: &NamesrvArgs) -> Result<u8, Failure> {
         advertised = %http_advertise, data_dir = %options.data_dir.display(), "serving"
     );
     let disk_of = replica.clone();
-    let storage = move || Storage::of(&disk_of);
+    let storage =
+        move || Some(Storage { log: disk_of.log_counters(), disk_bytes: disk_of.disk_bytes() });
     let router = http::router_with_storage(Arc::clone(&service), token, storage);
     let clients = http::nodelay(clients);
     let http_api = http::serve(clients, security.http, router, http_limits, http_stop.clone());

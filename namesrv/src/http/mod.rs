@@ -56,8 +56,8 @@ pub use self::entry::HttpApi;
 use self::entry::ROUTE;
 use self::metrics::Metrics;
 use self::problem::{HttpError, HttpResult};
+use self::replica_metrics::ReplicaMetrics;
 pub use self::replica_metrics::Storage;
-use self::replica_metrics::{AskStorage, ReplicaMetrics};
 pub use self::request::CallRole;
 use self::request::{ApiRequest, PathVariables, RequestSender};
 pub use self::server::{ServeLimits, nodelay, serve};
@@ -168,19 +168,16 @@ pub fn calls() -> Vec<(Method, &'static str, CallRole)> {
 
 /// The HTTP API of one replica's name service.
 pub fn router(service: Arc<NameService>, token: AdminToken) -> HttpApi {
-    build(service, token, Box::new(|| None))
+    router_with_storage(service, token, || None)
 }
 
 /// Like [`router`], but adds metrics of the log and the disk. `storage` is called at each scrape.
 pub fn router_with_storage(
     service: Arc<NameService>,
     token: AdminToken,
-    storage: impl Fn() -> Storage + Send + Sync + 'static,
+    storage: impl Fn() -> Option<Storage> + Send + Sync + 'static,
 ) -> HttpApi {
-    build(service, token, Box::new(move || Some(storage())))
-}
-
-fn build(service: Arc<NameService>, token: AdminToken, storage: AskStorage) -> HttpApi {
+    let storage = Box::new(storage);
     let config = service.config().clone();
     let endpoints = endpoint_table();
     let mut paths: Vec<_> = endpoints.iter().map(|call| call.path).collect();

@@ -9,10 +9,9 @@ use prometheus_client::encoding::{DescriptorEncoder, EncodeLabelSet, EncodeMetri
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::metrics::{MetricType, TypedMetric};
-use signpost_raft::replica::{LogCounters, Replica};
+use signpost_raft::replica::LogCounters;
 
 use crate::alarms::KINDS;
-use crate::machine::RouteMachine;
 use crate::open_files::OpenFiles;
 use crate::service::NameService;
 use crate::tally::{Tally, Times};
@@ -26,22 +25,12 @@ pub struct Storage {
     pub disk_bytes: u64,
 }
 
-impl Storage {
-    /// The figures of an opened replica.
-    #[must_use]
-    pub fn of(replica: &Replica<RouteMachine>) -> Self {
-        Self { log: replica.log_counters(), disk_bytes: replica.disk_bytes() }
-    }
-}
-
-/// Returns the storage's figures; None where there is no storage.
-pub(super) type AskStorage = Box<dyn Fn() -> Option<Storage> + Send + Sync>;
-
 #[derive(derive_more::Debug)]
 #[debug("ReplicaMetrics")]
 pub(super) struct ReplicaMetrics {
     pub(super) service: Arc<NameService>,
-    pub(super) storage: AskStorage,
+    /// Returns the storage's figures; None where there is no storage.
+    pub(super) storage: Box<dyn Fn() -> Option<Storage> + Send + Sync>,
 }
 
 impl Collector for ReplicaMetrics {

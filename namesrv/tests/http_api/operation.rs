@@ -179,9 +179,9 @@ async fn the_storages_figures_are_asked_at_each_scrape() {
     let syncs = Arc::new(AtomicU64::new(5));
     let asked = Arc::clone(&syncs);
     let token = AdminToken::new(TOKEN).expect("long enough");
-    api.router = router_with_storage(Arc::clone(&api.service), token, move || Storage {
-        log: LogCounters { syncs: asked.load(Ordering::Relaxed), ..LogCounters::default() },
-        disk_bytes: 4096,
+    api.router = router_with_storage(Arc::clone(&api.service), token, move || {
+        let log = LogCounters { syncs: asked.load(Ordering::Relaxed), ..LogCounters::default() };
+        Some(Storage { log, disk_bytes: 4096 })
     });
     let first = api.get("/metrics").await;
     assert!(first.text.contains("\nsignpost_log_syncs_total 5\n"), "{}", first.text);
