@@ -41,9 +41,4 @@ impl FaultRecord {
     pub(crate) fn is_on_leader(&self) -> bool {
         self.leader.is_some_and(|(_, leader)| self.nodes.contains(&leader))
     }
-
-    /// The replicas concerned, as a report lists them.
-    pub(crate) fn listed_nodes(&self) -> String {
-        self.nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
-    }
 }

@@ -75,17 +75,14 @@ pub(crate) struct Record {
 pub(crate) type Logs = BTreeMap<String, BTreeMap<String, Vec<Record>>>;
 
 /// The events of a run as they come.
-#[derive(Debug)]
+#[derive(Debug, smart_default::SmartDefault)]
 pub(super) struct History {
+    #[default(Instant::now())]
     begun: Instant,
     pub(super) entries: Mutex<Vec<Entry>>,
 }
 
 impl History {
-    pub(super) fn new() -> History {
-        History { begun: Instant::now(), entries: Mutex::default() }
-    }
-
     pub(super) fn now(&self) -> Duration {
         self.begun.elapsed()
     }

@@ -129,7 +129,7 @@ async fn play(
         producers.push(client.producer_with(config).map_err(Error::new)?);
     }
 
-    let history = History::new();
+    let history = History::default();
     let (struck, violations) = (Mutex::default(), Mutex::new(Vec::new()));
     let injector = Injector { processes, names: &names, history: &history, told, struck };
     let (sends_end, reads_end) = (CancellationToken::new(), CancellationToken::new());

@@ -182,7 +182,8 @@ fn faults(page: &mut String, run: &Run) {
         let lasted = record.ended.unwrap_or(run.ended).saturating_sub(record.began);
         let failed = if record.failed { "could not be made: " } else { "" };
         let (began, lasted) = (record.began.as_secs_f64(), lasted.as_secs_f64());
-        let (kind, nodes, note) = (record.kind, record.listed_nodes(), escaped(&record.note));
+        let (kind, nodes, note) =
+            (record.kind, record.nodes.iter().join(", "), escaped(&record.note));
         *page += &format!("<tr><td class=n>{began:.1} s<td class=n>{lasted:.1} s");
         *page += &format!("<td>{kind}<td>{nodes}<td class=dim>{failed}{note}");
     }

@@ -159,7 +159,7 @@ fn faults(picture: &mut Picture, run: &Run) {
         for (at, record) in records.iter().enumerate() {
             let until = record.ended.unwrap_or(run.ended);
             let failed = if record.failed { " (could not be made)" } else { "" };
-            let nodes = record.listed_nodes();
+            let nodes = record.nodes.iter().join(", ");
             let title = format!("{}{failed}: replicas {nodes} {}", record.kind, record.note);
             picture.bar(record.began, until, color, &title);
             let free = records.get(at + 1).map_or(run.ended, |next| next.began);

@@ -8,6 +8,7 @@ use std::str::FromStr;
 use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
+use signpost_remoting::body::json;
 use signpost_remoting::controller::{
     AlterInSyncSetHeader, ApplyBrokerIdHeader, CleanBrokersHeader, ControllerInfoHeader,
     ElectMasterHeader, ElectionBody, GroupMembers, GroupReport, GroupReports, HeaderError,
@@ -83,7 +84,7 @@ pub(super) fn elect_master(Admitted { shared, caller, request, .. }: Admitted<'_
             true => done(),
             false => RemotingCommand::error(code::MASTER_STILL_EXIST, "the master stays as it is"),
         };
-        answer.with_ext(master_header(&group).to_ext()).with_body(json(&body))
+        answer.with_ext(master_header(&group).to_ext()).with_body(json::standard(&body))
     })
 }
 
@@ -148,7 +149,8 @@ pub(super) fn in_sync_data(shared: &Arc<Shared>, request: RemotingCommand) -> Ha
             until_led(deadline, || shared.service.group_states(Some(names.clone()), deadline));
         let reports =
             states.await?.into_iter().map(|state| (state.name.clone(), report_of(&state)));
-        Ok(done().with_body(json(&GroupReports { replicas_info_table: reports.collect() })))
+        Ok(done()
+            .with_body(json::standard(&GroupReports { replicas_info_table: reports.collect() })))
     })
 }
 
@@ -264,10 +266,6 @@ fn unanswered(error: &ServiceError) -> RemotingCommand {
         true => RemotingCommand::error(code::NOT_LEADER, error.remark()),
         false => failed(error),
     }
-}
-
-fn json(body: &impl serde::Serialize) -> Vec<u8> {
-    serde_json::to_vec(body).expect("made of names, numbers and switches")
 }
 
 static DONE: LazyLock<Prepared> =

@@ -26,7 +26,7 @@ const REPEATS_MAX: usize = 512;
 pub(super) type RegistrationHash = u128;
 
 /// The open connections of one listener, each with the handle `C` that closes it.
-#[derive(Debug)]
+#[derive(Debug, smart_default::SmartDefault)]
 pub(super) struct ConnectionRequests<C> {
     connections: BTreeMap<u64, OpenConnection<C>>,
 }
@@ -81,10 +81,6 @@ impl Drop for QueueTicket {
 }
 
 impl<C: Clone> ConnectionRequests<C> {
-    pub(super) fn new() -> Self {
-        Self { connections: BTreeMap::new() }
-    }
-
     /// Queues a request of this broker on this connection. `former` returns the epoch that earlier connections have
     /// renewed last; `NameService::register_on_leader` says what it is for.
     ///
@@ -216,7 +212,7 @@ mod tests {
 
     #[test]
     fn a_new_connection_knows_what_former_ones_renewed_until_a_registration_is_acknowledged() {
-        let mut requests = ConnectionRequests::new();
+        let mut requests = ConnectionRequests::default();
         drop(requests.arrive(1, &1, &key("a"), || Some(50)).expect("few brokers"));
         let broker = arrive(&mut requests, 1);
         assert_eq!(broker.former, Some(50));
@@ -229,7 +225,7 @@ mod tests {
 
     #[test]
     fn repeats_are_known_by_their_bytes_epoch_and_digest() {
-        let mut requests = ConnectionRequests::new();
+        let mut requests = ConnectionRequests::default();
         let broker = arrive(&mut requests, 1);
         broker.registered(50, Some((7, 77)));
         assert_eq!(broker.repeat(7), Some((50, 77)));
@@ -250,7 +246,7 @@ mod tests {
 
     #[test]
     fn one_connection_speaks_for_so_many_brokers_only() {
-        let mut requests = ConnectionRequests::new();
+        let mut requests = ConnectionRequests::default();
         for number in 0..BROKERS_PER_CONNECTION_MAX {
             drop(requests.arrive(1, &1, &key(&number.to_string()), || None).expect("few brokers"));
         }
@@ -262,7 +258,7 @@ mod tests {
 
     #[test]
     fn requests_of_one_broker_take_turns_even_if_some_are_dropped_while_they_wait() {
-        let mut requests = ConnectionRequests::new();
+        let mut requests = ConnectionRequests::default();
         let queue = |()| requests.arrive(1, &1, &key("a"), || None).expect("few brokers");
         let [mut first, mut second, third, mut last] = [(); 4].map(queue);
         assert!(requests.broker(2, &key("a")).is_none(), "another connection");

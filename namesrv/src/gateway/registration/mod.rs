@@ -124,7 +124,7 @@ impl Registrations {
         service.spawn(renewals::send_all(Arc::clone(service), queue));
         let registrations = Arc::new(Self {
             service: Arc::clone(service),
-            requests: Mutex::new(ConnectionRequests::new()),
+            requests: Mutex::default(),
             renewals,
             decoder: RegistrationDecoder::new(service.config()),
             repeated: AtomicU64::new(0),
