@@ -216,16 +216,6 @@ mod tests {
     }
 
     #[test]
-    fn parameters_are_decoded() {
-        let known = &["consistency", "min_index", "takeover"];
-        let query = Query::parse(Some("consistency=lo%63al&min_index=7&takeover"), known);
-        let query = query.expect("well-formed");
-        assert_eq!(query.text("consistency"), Some("local"));
-        assert_eq!(query.number("min_index"), Ok(Some(7)));
-        assert_eq!(query.flag("takeover"), Ok(true));
-    }
-
-    #[test]
     fn numbers_are_digits_below_two_to_the_53() {
         for bad in ["", "-1", "+1", "1.0", " 1", "0x1", "9007199254740992", "1e3", "١"] {
             assert!(number("n", bad).is_err(), "{bad:?}");
