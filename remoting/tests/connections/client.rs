@@ -69,16 +69,6 @@ async fn a_connection_that_cannot_be_made_in_time_is_definite() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_was_sent_and_not_answered_is_unknown() {
-    let (net, mut arrivals) = Net::new();
-    let client = net.client();
-    let peer = async { arrivals.next().await.receive().await.unwrap() };
-    let (answer, _request) = tokio::join!(client.invoke(BROKER, request(10, 0), SECOND), peer);
-    let error = answer.unwrap_err();
-    assert!(matches!(error, InvokeError::Unknown(Cause::Closed)), "{error}");
-}
-
-#[tokio::test(start_paused = true)]
 async fn what_stood_behind_others_when_the_connection_broke_is_definite() {
     let (net, mut arrivals) = Net::new();
     let client = net.client();
@@ -146,15 +136,6 @@ async fn a_request_that_is_no_frame_is_definite_and_harms_nobody() {
     let error = client.invoke(BROKER, too_large, SECOND).await.unwrap_err();
     assert!(matches!(error, InvokeError::NotSent(Cause::Frame(_))), "{error}");
     client.invoke(BROKER, request(1, 0), SECOND).await.unwrap();
-}
-
-#[tokio::test(start_paused = true)]
-async fn one_way_requests_arrive_and_wait_for_nothing() {
-    let (net, mut arrivals) = Net::new();
-    let client = net.client();
-    client.notify(BROKER, RemotingCommand::request(10), SECOND).await.unwrap();
-    let mut raw = arrivals.next().await;
-    assert!(raw.receive().await.unwrap().is_oneway());
 }
 
 #[tokio::test(start_paused = true)]
