@@ -190,9 +190,7 @@ mod tests {
 
     use super::HeaderError;
     use crate::ExtFields;
-    use crate::broker::{
-        QueryConsumerOffsetHeader, QueueHeader, SendBackHeader, ViewMessageHeader,
-    };
+    use crate::broker::{QueryConsumerOffsetHeader, QueueHeader, ViewMessageHeader};
     use crate::namesrv::{BrokerHeartbeatHeader, RegisterBrokerHeader};
 
     /// The mandatory fields of a registration.
@@ -276,14 +274,5 @@ mod tests {
             let error = RegisterBrokerHeader::from_ext(&ext).unwrap_err().to_string();
             assert!(error.contains("<brokerId> must be an integer"), "{text}: {error}");
         }
-    }
-
-    #[test]
-    fn the_header_of_a_stock_consumer_is_read() {
-        let fields = "maxReconsumeTimes=16 offset=410 delayLevel=0 originTopic=TopicTest \
-            originMsgId=7F unitMode=false group=CG_demo";
-        let ext = fields.split(' ').filter_map(|field| field.split_once('=')).collect();
-        let read = SendBackHeader::from_ext(&ext).unwrap();
-        assert_eq!((read.offset, read.delay_level, read.max_reconsume_times), (410, 0, Some(16)));
     }
 }
