@@ -19,22 +19,6 @@ async fn greet_as(authority: &TestAuthority, speaks_tls: bool, io: DuplexStream)
 }
 
 #[tokio::test]
-async fn one_port_serves_plain_text_and_tls() {
-    let authority = TestAuthority::new();
-    let keys = authority.keys(&["server.example"]);
-    for (keys, speaks_tls) in [(Some(keys.clone()), true), (Some(keys), false), (None, false)] {
-        let (near, far) = connection();
-        let accepted = AcceptedStream::new(far, keys);
-        let peer = accepted.peer();
-        assert!(!peer.is_encrypted(), "nothing has been read");
-        let client = greet_as(&authority, speaks_tls, near);
-        let (answered, ()) = tokio::join!(answer(accepted), client);
-        answered.expect("served");
-        assert_eq!(peer.is_encrypted(), speaks_tls);
-    }
-}
-
-#[tokio::test]
 async fn a_client_has_the_names_that_the_authority_has_certified() {
     let (authority, foreign) = (TestAuthority::new(), TestAuthority::new());
     let server = authority.keys(&["server.example"]);
@@ -92,6 +76,7 @@ async fn a_load_balancer_may_write_a_header_before_the_handshake() {
         let (mut near, far) = connection();
         let mut accepted = AcceptedStream::new(far, Some(keys.clone()));
         let peer = accepted.peer();
+        assert!(!peer.is_encrypted(), "nothing has been read");
         near.write_all(HEADER).await.expect("written");
         let client = greet_as(&authority, speaks_tls, near);
         let server = async {
