@@ -54,9 +54,15 @@ async fn a_store_that_was_opened_after_a_crash_can_go_on_and_crash_again() {
     for (steps, loss) in iproduct!((1..=script.disk.steps()).step_by(2), losses) {
         let context = format!("seed {seed}, crash after step {steps}, {loss:?}");
         let image = script.disk.image_at(steps, loss, steps as u64);
-        let (store, first) = reopen(image.clone()).await.expect(&context);
+        let (store, mut first) = reopen(image.clone()).await.expect(&context);
         let mut log = store.log.clone();
-        let last = log.get_log_state().await.expect(&context).last_log_id;
+        let mut last = log.get_log_state().await.expect(&context).last_log_id;
+        // At a start, openraft purges a log that ends before the snapshot.
+        if let Some((snapshot, _)) = first.snapshot.filter(|(snapshot, _)| Some(*snapshot) > last) {
+            log.purge(snapshot).await.expect(&context);
+            first.entries.clear();
+            last = Some(snapshot);
+        }
         let entry = toy::entry(1000, last.map_or(0, |last| last.index + 1), 50_000);
         toy::append(&mut log, vec![entry.clone()]).await.expect(&context);
         log.save_vote(&Vote::new(1000, 1)).await.expect(&context);
