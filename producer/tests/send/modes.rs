@@ -5,15 +5,15 @@ use std::pin::pin;
 use std::time::Duration;
 
 use signpost_producer::{
-    ByKey, Cause, Codec, Compression, Message, MessageQueue, ProducerConfig, SendError,
-    TopicQueues, decompress,
+    ByKey, Cause, Codec, Compression, Message, MessageQueue, ProducerConfig, TopicQueues,
+    decompress,
 };
 use signpost_remoting::message::{batch, properties};
 use signpost_testkit::wait::until_true;
 use tokio::time::timeout;
 
 use crate::broker::Mode;
-use crate::{config, message, stage, stage_with};
+use crate::{config, message, stage};
 
 #[tokio::test]
 async fn an_async_send_goes_on_whether_or_not_it_is_awaited() {
@@ -91,16 +91,6 @@ async fn a_batch_is_one_request_to_one_queue_and_each_message_has_its_own_outcom
     assert_eq!(pending.await.unwrap().len(), 3);
     let all = stage.brokers.iter().flat_map(|broker| broker.stored());
     assert!(all.clone().all(|stored| stored.header.sys_flag == 0), "batches are never compressed");
-}
-
-#[tokio::test]
-async fn a_batch_whose_outcome_is_not_known_says_so() {
-    let short = ProducerConfig { send_timeout: Duration::from_millis(300), ..config() };
-    let stage = stage_with(&[Mode::Hung], short).await;
-    let error = stage.producer.send_batch(&[message("a"), message("b")]).await.unwrap_err();
-    assert!(matches!(error, SendError::Unknown { .. }), "{error}");
-    let pending = stage.producer.send_async(&message("a")).await.unwrap();
-    assert!(matches!(pending.await, Err(SendError::Unknown { .. })));
 }
 
 #[tokio::test]

@@ -132,6 +132,10 @@ async fn a_send_ends_at_its_deadline_if_all_brokers_hang() {
     let error = stage.send("x").await.unwrap_err();
     assert!(!error.is_definite());
     assert!(started.elapsed() < Duration::from_secs(2), "{:?}", started.elapsed());
+    let error = stage.producer.send_batch(&[message("a"), message("b")]).await.unwrap_err();
+    assert!(!error.is_definite(), "{error}");
+    let pending = stage.producer.send_async(&message("a")).await.unwrap();
+    assert!(!pending.await.unwrap_err().is_definite());
 }
 
 #[tokio::test]
