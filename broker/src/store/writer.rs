@@ -330,6 +330,7 @@ impl Writer {
 }
 
 fn refuse(append: AppendRequest, error: StoreError) {
-    // The sender's connection may have closed.
+    // The room is freed first, so that the sender's next append finds it. Its connection may also have closed.
+    drop(append.pending);
     let _ = append.reply.send(Err(error));
 }
