@@ -63,8 +63,10 @@ async fn up_and_back_and_up_again_under_load() {
             assert!(early.expect_err("it runs the former release").contains("must be upgraded"));
             upgrade.replace(&cluster, id, Release::Present, restart).await;
         }
+        // The former broker may refuse its first messages, so their retries must not go to made-up brokers.
+        let create = format!("topic create stays-{restart:?} --brokers former,present");
+        cluster.signpost(&create).await.ok();
         // Only this release changes topics on the brokers, and it notes that in the log.
-        cluster.signpost(&format!("topic create stays-{restart:?}")).await.ok();
         cluster.signpost("topic create goes").await.ok();
         cluster.signpost("topic delete goes").await.ok();
         for id in cluster.ids() {
