@@ -98,6 +98,18 @@ impl Schedule {
         Ok(())
     }
 
+    /// The log offset of the oldest message that is not delivered yet, by the file. It may be older than the retention
+    /// if the broker was stopped, or could not store anything. Blocks for file operations.
+    pub(crate) fn first_waiting(&self, reader: &Reader) -> Option<u64> {
+        let progress = self.progress().unwrap_or_default().offset_table;
+        let waiting = (1..=DELAY_LEVELS_MAX).filter_map(|level| {
+            let first = reader.stored_bounds(SCHEDULE_TOPIC, queue_of(level)).min_offset;
+            let next = progress.get(&level).map_or(first, |next| first.max(*next));
+            reader.position(SCHEDULE_TOPIC, queue_of(level), next)
+        });
+        waiting.min()
+    }
+
     /// This broker has become the master. The messages before this log offset may carry the count of another clock.
     pub(crate) fn take_over(&self, log_end: u64) {
         let (clock_ms, wall_ms) = (self.clock.now_ms(), clock::wall_ms());
@@ -219,6 +231,15 @@ impl Service {
         if self.may_change().is_err() {
             return Ok(Some(self.clock.now_ms() + AGAIN_MS));
         }
+        let stored = self.reader.stored_bounds(SCHEDULE_TOPIC, queue_of(level));
+        if *next < stored.min_offset {
+            let messages = stored.min_offset - std::mem::replace(next, stored.min_offset);
+            tracing::error!(
+                level,
+                messages,
+                "removed delayed messages may not have been delivered"
+            );
+        }
         let from = *next;
         let read = move |reader: &Reader| {
             let bounds = reader.bounds(SCHEDULE_TOPIC, queue_of(level));
@@ -226,12 +247,11 @@ impl Service {
             let read = || reader.read(SCHEDULE_TOPIC, queue_of(level), from, BATCH, &|_| true);
             (from < bounds.max_offset).then(read).transpose()
         };
+        let stored_end = stored.max_offset;
         // Nothing wakes this task when a message that has arrived is confirmed.
-        let stored_end = self.reader.stored_bounds(SCHEDULE_TOPIC, queue_of(level)).max_offset;
         let soon = Some(self.clock.now_ms() + UNCONFIRMED_MS);
         let Some(batch) = self.reading(read).await? else {
-            let first = self.reader.stored_bounds(SCHEDULE_TOPIC, queue_of(level)).min_offset;
-            return Ok(soon.filter(|_| from.max(first) < stored_end));
+            return Ok(soon.filter(|_| from < stored_end));
         };
         let (mut stored, mut reached) = (Vec::new(), batch.next_offset);
         // At once if there are more messages.

@@ -136,7 +136,8 @@ impl Service {
         let service = self.clone();
         let clean = move || {
             service.clock.tick();
-            service.store.clean(service.clock.now_ms())
+            let needed_from = service.schedule.first_waiting(&service.reader);
+            service.store.clean(service.clock.now_ms(), needed_from.unwrap_or(u64::MAX))
         };
         match self.tasks.spawn_blocking(clean).await {
             Ok(Ok(_)) => {}

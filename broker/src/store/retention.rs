@@ -77,9 +77,9 @@ impl Ages {
 impl Store {
     /// Removes the segments that are older than the retention, and checks whether the disk has room for messages. It
     /// should be called about every ten seconds. `now_ms` is the time of a clock that only counts how much time has
-    /// passed, also between two processes. The age of a segment begins with the call that first finds it full. This
-    /// blocks the thread for file operations.
-    pub(crate) fn clean(&self, now_ms: i64) -> Result<Cleaned, StoreError> {
+    /// passed, also between two processes. The age of a segment begins with the call that first finds it full. Only a
+    /// full disk removes the log from the offset `needed_from` on. This blocks the thread for file operations.
+    pub(crate) fn clean(&self, now_ms: i64, needed_from: u64) -> Result<Cleaned, StoreError> {
         let Retention { age, clean_above, refuse_above } = self.options.retention;
         let age_ms = i64::try_from(age.as_millis()).unwrap_or(i64::MAX);
         let mut cleaned = Cleaned::default();
@@ -91,7 +91,9 @@ impl Store {
         let log_start = self.reader.log_start();
         let left = old.iter().take_while(|end| **end <= log_start).count();
         let before_ms = now_ms.saturating_sub(age_ms);
-        cleaned.expired = left + self.note(&old, now_ms).expired(&old[left..], before_ms);
+        let unneeded = old[left..].partition_point(|end| *end <= needed_from);
+        let aged = self.note(&old, now_ms).expired(&old[left..], before_ms);
+        cleaned.expired = left + aged.min(unneeded);
         if let Some(last) = old[..cleaned.expired].last() {
             self.drop_before(*last)?;
         }

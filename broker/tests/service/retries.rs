@@ -82,6 +82,25 @@ async fn delayed_messages_come_once_near_the_pending_limit_and_are_synced_before
     assert!(consumer.show(28, &[]).await.contains(r#""remainHowManyDataToFlush":"0 B""#));
 }
 
+#[tokio::test]
+async fn retention_waits_for_messages_that_became_due_while_the_broker_was_stopped() {
+    let (stage, large) = (Stage::start(&["--delay-levels=1h"]).await, "x".repeat(15_000));
+    for _ in 0..100 {
+        stage.producer().store_delayed("T", 0, "1", &large).await;
+    }
+    // Few fit under the pending limit at once, so the delivery takes longer than the first removal.
+    let options = ["--delay-levels=1ms", "--retention=2ms", "--pending-max=80KiB"];
+    let stage = stage.restart(&options).await;
+    let (operator, queue) = (stage.client("o"), [("topic", "T"), ("queueId", "0")]);
+    let offset =
+        async |code| operator.call(code, &queue).await.ext.get("offset").unwrap().to_owned();
+    soon("all are delivered, and then the first ones are removed", async || {
+        operator.call(329, &[]).await;
+        offset(30).await == "100" && offset(31).await != "0"
+    })
+    .await;
+}
+
 async fn send_back(consumer: &Peer, message: &StoredMessage, more: &[(&str, &str)]) {
     let offset = message.physical_offset.to_string();
     let fields = [

@@ -131,7 +131,7 @@ fn cut_and_recover(
             let old = told.stored.iter().filter(|(_, place)| **place < last);
             told.dropped.extend(old.map(|(number, _)| *number));
             store.note_ages(0);
-            let _ = store.clean(i64::MAX);
+            let _ = store.clean(i64::MAX, u64::MAX);
             send(&store, 9, together, &mut told);
         }
         let _ = store.checkpoint();

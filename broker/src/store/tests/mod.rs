@@ -95,7 +95,8 @@ async fn filled(options: StoreOptions, messages: u32) -> (SimDisk, Store) {
 
 /// Cleans on another thread, because that blocks, which a runtime's thread must not.
 fn clean(store: &Store, now_ms: i64) -> Cleaned {
-    std::thread::scope(|threads| threads.spawn(|| store.clean(now_ms).unwrap()).join().unwrap())
+    let clean = || store.clean(now_ms, u64::MAX).unwrap();
+    std::thread::scope(|threads| threads.spawn(clean).join().unwrap())
 }
 
 /// Notes that what is full now is so since hour 0, and cleans when that is two hours ago.

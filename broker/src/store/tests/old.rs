@@ -9,7 +9,7 @@ async fn old_segments_go_with_their_queue_and_index_files() {
     store.checkpoint().unwrap();
     for now_ms in [5, HOUR_MS, HOUR_MS + 5] {
         store.note_ages(now_ms);
-        assert_eq!(store.clean(now_ms).unwrap(), Cleaned::default(), "none is an hour old");
+        assert_eq!(clean(&store, now_ms), Cleaned::default(), "none is an hour old");
     }
     let before = ["commitlog", "consumequeue", "index"].map(|name| disk.files(name).len());
     let expired = clean(&store, HOUR_MS + 6).expired;
