@@ -1,4 +1,4 @@
-//! Name servers and brokers that answer late, or never.
+//! Name servers and brokers that answer late, wrongly, or never.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use signpost_remoting::{RemotingCommand, Reply, request, response};
 use signpost_testkit::name_cluster::FakeCluster;
 use signpost_testkit::requests::answer_with;
 use signpost_testkit::wait::PATIENCE;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 /// An answer to a pull or to a question for an offset, about a queue whose last message has offset 0.
@@ -20,11 +20,21 @@ fn answer(code: i32, offset: i64) -> RemotingCommand {
     RemotingCommand::response(code).with_ext(pull.to_ext().with("offset", offset))
 }
 
-async fn consumer_at(address: &str) -> PullConsumer {
+fn the_message() -> RemotingCommand {
+    let mut record = BytesMut::new();
+    StoredMessage::default().encode_into(&mut record).unwrap();
+    answer(response::SUCCESS, 1).with_body(record)
+}
+
+fn client_at(address: &str) -> Client {
     let names = FakeCluster::new(1);
     names.put_route("t", &[("a", address)]);
     let names = names.client(Default::default()).with_timeout(PATIENCE);
-    let mq = Client::of_cluster(names, Default::default(), None);
+    Client::of_cluster(names, Default::default(), None)
+}
+
+async fn consumer_at(address: &str) -> PullConsumer {
+    let mq = client_at(address);
     let mut consumer = mq.consumer("g").start_pull().await.unwrap();
     consumer.assign(mq.queues("t").await.unwrap().pop()).await.unwrap();
     consumer
@@ -45,8 +55,6 @@ async fn a_consumer_starts_while_most_name_servers_are_frozen() {
 async fn a_commit_does_not_undo_a_rewind_that_happens_during_its_check() {
     let [checking, rewound] = [(); 2].map(|()| CancellationToken::new());
     let (store, stored) = std::sync::mpsc::channel();
-    let mut record = BytesMut::new();
-    StoredMessage::default().encode_into(&mut record).unwrap();
     let after = |event: &CancellationToken, answer: RemotingCommand| {
         Reply::later(event.clone().cancelled_owned().map(|()| answer))
     };
@@ -67,7 +75,7 @@ async fn a_commit_does_not_undo_a_rewind_that_happens_during_its_check() {
             store.send(asked.ext).unwrap();
             Reply::Now(RemotingCommand::response(response::SUCCESS))
         }
-        _ => Reply::Now(answer(response::SUCCESS, 1).with_body(record.clone())),
+        _ => Reply::Now(the_message()),
     })
     .await;
     let mut consumer = consumer_at(&address).await;
@@ -98,4 +106,67 @@ async fn replaced_messages_are_noticed_in_a_queue_whose_messages_have_all_expire
     assert!(
         stored.try_iter().any(|one| one == Some((request::UPDATE_CONSUMER_OFFSET, "0".into())))
     );
+}
+
+/// The commit's check reads the last message again, and that pull is told that the offset was reset to 7.
+#[tokio::test]
+async fn a_reset_is_obeyed_if_a_check_of_the_marks_is_told_of_it() {
+    let (checking, (store, stored)) = (CancellationToken::new(), std::sync::mpsc::channel());
+    let (address, _port) = answer_with(move |_, asked| {
+        match (asked.code, asked.ext.get("queueOffset")) {
+            (request::SEARCH_OFFSET_BY_TIMESTAMP, _) => checking.cancel(),
+            (request::UPDATE_CONSUMER_OFFSET, _) => store.send(asked.ext).unwrap(),
+            (_, Some("0")) if !checking.is_cancelled() => return Reply::Now(the_message()),
+            (_, Some("0")) => return Reply::Now(answer(response::PULL_OFFSET_MOVED, 7)),
+            (_, Some(_)) => return Reply::Nothing,
+            _ => {}
+        }
+        Reply::Now(answer(response::SUCCESS, 0))
+    })
+    .await;
+    let mut consumer = consumer_at(&address).await;
+    assert_eq!(consumer.poll(1, PATIENCE).await.len(), 1);
+    consumer.commit().await.unwrap();
+    assert_eq!(stored.try_recv().unwrap().get("commitOffset"), Some("7"));
+}
+
+/// The reset comes when the marks are too old to be trusted.
+#[tokio::test]
+async fn a_reset_is_obeyed_although_the_marks_cannot_be_checked() {
+    let reset = |()| answer(response::PULL_OFFSET_MOVED, 0);
+    let (rewind, mut rewinds) = tokio::sync::mpsc::unbounded_channel();
+    let (address, _port) = answer_with(move |_, asked| match asked.ext.get("queueOffset") {
+        Some("0") => rewind.send(()).map_or(Reply::Nothing, |()| Reply::Now(the_message())),
+        Some(_) => Reply::later(sleep(Duration::from_millis(1_100)).map(reset)),
+        _ if asked.code == request::SEARCH_OFFSET_BY_TIMESTAMP => Reply::Nothing,
+        _ => Reply::Now(answer(response::SUCCESS, 0)),
+    })
+    .await;
+    let _consumer = consumer_at(&address).await;
+    for pull in ["the first pull from offset 0", "the one after the reset"] {
+        timeout(PATIENCE, rewinds.recv()).await.expect(pull);
+    }
+}
+
+#[tokio::test]
+async fn an_ordered_consumer_keeps_its_lock_while_it_waits_at_a_damaged_record() {
+    // This answers the questions for the members and for the lock, and it is no record.
+    let body =
+        r#"{"consumerIdList":["c"],"lockOKMQSet":[{"brokerName":"a","queueId":0,"topic":"t"}]}"#;
+    let (tell, mut codes) = tokio::sync::mpsc::unbounded_channel();
+    let (address, _port) = answer_with(move |_, asked| {
+        if asked.ext.get("queueId") == Some("0") {
+            tell.send(asked.code).ok();
+        }
+        Reply::Now(answer(response::SUCCESS, 0).with_body(body))
+    })
+    .await;
+    let consumer = client_at(&address).consumer("g").subscribe("t", "*").client_id("c");
+    let consumer = consumer.ordered().leave_retries().commit_interval(PATIENCE);
+    let _consumer = consumer.start().await.unwrap();
+    // With a new lock it would ask for the offsets again, and forget how long it has to pause.
+    let begin = [request::QUERY_CONSUMER_OFFSET, request::GET_MAX_OFFSET];
+    for expected in begin.into_iter().chain([request::PULL_MESSAGE; 3]) {
+        assert_eq!(timeout(PATIENCE, codes.recv()).await, Ok(Some(expected)));
+    }
 }

@@ -120,7 +120,7 @@ async fn failed(held: Arc<HeldQueue>, ticket: Ticket, mut message: Received, lev
             // A broker takes back whatever is at that log offset. If the log has lost its end, that is another message.
             // A message of a batch cannot be checked, because its queue offset is not that of its record.
             let (calls, mark) = (held.calls()?, Mark::of(&message.stored));
-            match message.is_of_batch() || mark.replaced_from(&calls).await?.is_none() {
+            match message.is_of_batch() || mark.replaced_from(&held, &calls).await?.is_none() {
                 true => calls.send_back(header).await.map(|()| true),
                 false => Ok(false),
             }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use signpost_remoting::message::{StoredMessage, unix_ms};
+use signpost_remoting::pull::PullResponse;
 use signpost_remoting::response;
 use tokio::time::Instant;
 
@@ -33,22 +34,30 @@ impl Mark {
 
     /// `None` means that the queue still has this message, or has deleted it for its age. Otherwise the offset at which
     /// the messages begin that have replaced it.
-    pub(super) async fn replaced_from(self, calls: &QueueCalls<'_>) -> Result<Option<i64>, Error> {
+    pub(super) async fn replaced_from(
+        self,
+        held: &Arc<HeldQueue>,
+        calls: &QueueCalls<'_>,
+    ) -> Result<Option<i64>, Error> {
         // A broker that will never answer this must not keep the queue from being read.
         let permanent = [response::NO_PERMISSION, response::REQUEST_CODE_NOT_SUPPORTED];
-        match self.look_up(calls).await {
+        match self.look_up(held, calls).await {
             Err(error) if error.code().is_some_and(|code| permanent.contains(&code)) => Ok(None),
             other => other,
         }
     }
 
-    async fn look_up(self, calls: &QueueCalls<'_>) -> Result<Option<i64>, Error> {
+    async fn look_up(
+        self,
+        held: &Arc<HeldQueue>,
+        calls: &QueueCalls<'_>,
+    ) -> Result<Option<i64>, Error> {
         let later = calls.near_time(self.stored_ms.saturating_add(1)).await?;
         if later > self.offset {
             return Ok(None);
         }
         // This also happens with 4.9, which answers with the nearest message, and after a broker's clock was set back.
-        let there = calls.peek(self.offset).await?;
+        let there = held.peek(calls, self.offset).await?;
         let is_there = there.records.first().map(Self::of) == Some(self);
         Ok((!is_there && self.offset >= there.offsets.min_offset).then_some(later))
     }
@@ -80,6 +89,18 @@ impl Marks {
 }
 
 impl HeldQueue {
+    /// Reads the record at an offset. A broker tells only one pull that the group's offset was reset, and that may be
+    /// this one. Then the queue goes on from the new offset, and its current request is cancelled.
+    async fn peek(self: &Arc<Self>, calls: &QueueCalls<'_>, offset: i64) -> Result<Pulled, Error> {
+        let there = calls.peek(offset).await?;
+        let PullResponse { next_begin_offset: to, min_offset, max_offset, .. } = there.offsets;
+        let is_expired = offset < min_offset && to == min_offset;
+        if there.is_moved && !is_expired && offset <= max_offset {
+            self.with(|state| state.seek(to));
+        }
+        Ok(there)
+    }
+
     /// Checks the marks. `false` means that the messages were replaced, and the queue is read again from the first new
     /// one.
     pub(super) async fn is_unchanged(self: &Arc<Self>) -> Result<bool, Error> {
@@ -87,9 +108,9 @@ impl HeldQueue {
         let Some(marks) = marks else { return Ok(true) };
         let (calls, checked_at) = (self.calls()?, Instant::now());
         let connection = calls.connection().await?;
-        let mut replaced_from = marks.checked.replaced_from(&calls).await?;
+        let mut replaced_from = marks.checked.replaced_from(self, &calls).await?;
         if replaced_from.is_none() && marks.connection != connection {
-            replaced_from = marks.latest.replaced_from(&calls).await?;
+            replaced_from = marks.latest.replaced_from(self, &calls).await?;
         }
         let Some(from) = replaced_from else {
             let renewed = |now| Marks { checked: marks.latest, connection, checked_at, ..now };
@@ -138,22 +159,18 @@ impl HeldQueue {
             _ => return Ok(true),
         }
         // A queue in which nothing arrives needs a mark too.
-        let before = match self.calls()?.peek(from - 1).await {
+        let before = match self.peek(&self.calls()?, from - 1).await {
             Err(Error::Malformed { .. }) => None,
             other => Some(other?),
         };
         self.apply(request, |state| {
             state.has_looked_back = true;
-            let Some(Pulled { records, offsets, is_moved }) = before else { return };
+            let Some(Pulled { records, offsets, .. }) = before else { return };
             // If that message was deleted for its age, whatever replaces it is stored later than now.
             let deleted = Mark { offset: from - 1, stored_ms: unix_ms(SystemTime::now()) };
             let deleted = (from <= offsets.min_offset).then_some(deleted);
             let mark = records.first().map(Mark::of).or(deleted);
             state.marks = mark.map(|mark| Marks::with(None, mark, connection));
-            // A broker tells only one pull that the group's offset was reset.
-            if is_moved && (offsets.min_offset..=offsets.max_offset).contains(&(from - 1)) {
-                state.seek(offsets.next_begin_offset);
-            }
         });
         Ok(false)
     }
