@@ -256,12 +256,14 @@ impl WatchTask {
 
     /// Probes the replica until it fails or has lost its quorum.
     async fn probe(&self, endpoint: &Arc<Endpoint>) -> Result<Infallible, Cause> {
-        let request = Request::read("/livez", Floor::NotIndexed);
+        let (request, begun) = (Request::read("/livez", Floor::NotIndexed), Instant::now());
         loop {
             sleep(self.options.probe).await;
             let raw = self.client.shared.attempt_once(&request, Arc::clone(endpoint)).await?;
             self.client.look_for_members(&raw);
             let age = raw.freshness.quorum_age_ms.map(Duration::from_millis);
+            // A replica that has had no quorum since its start tells no age.
+            let age = age.or(raw.headers.contains_key(headers::INDEX).then(|| begun.elapsed()));
             if age.is_some_and(|age| age > self.options.max_quorum_age) {
                 self.client.shared.replicas().lacks_quorum(endpoint.number);
                 return Err(Cause::NoAnswer("it has lost its quorum".to_owned()));

@@ -180,6 +180,18 @@ async fn replicas_that_were_replaced_are_found_by_ordinary_answers() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn other_members_are_asked_if_the_given_replica_has_restarted_without_a_quorum() {
+    let fake = cluster_with_route(2);
+    fake.state().members = Some((7, vec![0, 1]));
+    let client = client_of(&fake, &["r0:1"]);
+    let _watch = client.watch(["t"], Default::default()).expect("it follows the members");
+    sleep(Duration::from_secs(3)).await;
+    fake.script(0, (0..1_000).map(|_| Scripted::problem(503, "")));
+    let answer = client.route("t", ReadMode::Linearizable).await.expect("the other one answers");
+    assert_eq!(answer.freshness.replica, "r1:1");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_client_of_one_replica_asks_that_one_alone() {
     let fake = FakeCluster::new(2);
     fake.state().members = Some((7, vec![0, 1]));

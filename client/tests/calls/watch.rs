@@ -105,7 +105,8 @@ async fn survives_every_way_in_which_its_replica_can_fail() {
 
 #[tokio::test(start_paused = true)]
 async fn leaves_a_replica_that_has_lost_its_quorum() {
-    for given in [&["r0:1", "r1:1"][..], &["r0:1"]] {
+    let (both, one) = (&["r0:1", "r1:1"][..], &["r0:1"][..]);
+    for (given, has_restarted, seconds) in [(both, false, 5), (one, false, 5), (one, true, 10)] {
         let fake = cluster_with_route(2);
         fake.state().members = Some((7, vec![0, 1]));
         let client = Client::with_dialer(given, Options::default(), Arc::new(fake.clone()));
@@ -114,8 +115,9 @@ async fn leaves_a_replica_that_has_lost_its_quorum() {
         let asked = fake.seen(&Method::GET, "/v1/routes")[0].replica;
         fake.freeze(asked, Some(watch.routes().index));
         fake.state().replicas[asked].quorum_age_ms = 6000;
+        fake.state().replicas[asked].never_had_quorum = has_restarted;
         fake.put_route("t", &[("b", "h:2")]);
-        timeout(Duration::from_secs(5), until(&watch, is("t", "b"))).await.expect("it has left");
+        timeout(Duration::from_secs(seconds), until(&watch, is("t", "b"))).await.expect("it left");
     }
 }
 

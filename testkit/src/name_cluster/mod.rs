@@ -94,6 +94,7 @@ pub struct Replica {
     /// It has applied no more than this index.
     pub frozen_at: Option<u64>,
     pub quorum_age_ms: u64,
+    pub never_had_quorum: bool,
     pub script: VecDeque<Scripted>,
 }
 

@@ -150,8 +150,11 @@ impl FakeCluster {
         let mut response = Response::builder()
             .status(status)
             .header(headers::INDEX, state.applied(replica))
-            .header(headers::CLUSTER, &state.cluster)
-            .header(headers::QUORUM_AGE_MS, state.replicas[replica].quorum_age_ms);
+            .header(headers::CLUSTER, &state.cluster);
+        let replica = &state.replicas[replica];
+        if !replica.never_had_quorum {
+            response = response.header(headers::QUORUM_AGE_MS, replica.quorum_age_ms);
+        }
         if let Some((index, _)) = &state.members {
             response = response.header(headers::MEMBERS, *index);
         }
