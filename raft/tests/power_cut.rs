@@ -14,6 +14,8 @@ use signpost_testkit::power_cut::{Watched, all_over, failures, writes_before};
 const CACHE_BYTES: u64 = 16 << 20;
 const CUTS: u64 = 60;
 const ACKNOWLEDGEMENTS: u64 = 120;
+/// The disk is opened again after this many. The next writes are so large that they go into sled in two steps.
+const REOPENED_AFTER: u64 = 64;
 /// The mark of one in this many acknowledgements is synchronised before it is given.
 const MARK_SYNC_EVERY: u64 = 7;
 
@@ -38,23 +40,34 @@ fn open(dir: &Path, options: SledOptions) -> Result<SledDisk, String> {
     SledDisk::open_with(dir, CACHE_BYTES, options).map_err(|error| error.to_string())
 }
 
-/// The process that is watched. It opens the disk twice, so that a recovery is in the record.
+/// Makes the writes of one acknowledgement.
+async fn write_and_sync(disk: &SledDisk, number: u64) {
+    for written in writes_before(number)..writes_before(number + 1) {
+        match write(written) {
+            (key, Some(value)) => disk.put(Table::Log, &key, &value).expect("written"),
+            (key, None) => disk.remove(Table::Log, &key).expect("removed"),
+        }
+    }
+    disk.sync().await.expect("synced");
+}
+
+/// The process that is watched. It opens the disk again, so that a recovery is in the record.
 #[tokio::test]
 #[ignore = "no test of its own: the entry point of the process that the tests below start under strace"]
 async fn child() {
     let mut watched = Watched::here();
     let without = std::env::var(WITHOUT).unwrap_or_default();
     let options = SledOptions { wal: without != "wal", sled: without != "sled", ..OPTIONS };
-    for half in 0..2 {
+    for numbers in [0..REOPENED_AFTER, REOPENED_AFTER..ACKNOWLEDGEMENTS] {
+        if numbers.start > 0 {
+            // A process that is killed between a write and its fdatasync leaves the same.
+            let unsynced = SledOptions { wal: false, flush_bytes: 1 << 20, ..options };
+            let disk = open(&watched.data_dir(), unsynced).expect("it opens");
+            write_and_sync(&disk, numbers.start).await;
+        }
         let disk = open(&watched.data_dir(), options).expect("it opens");
-        for number in half * ACKNOWLEDGEMENTS / 2..(half + 1) * ACKNOWLEDGEMENTS / 2 {
-            for written in writes_before(number)..writes_before(number + 1) {
-                match write(written) {
-                    (key, Some(value)) => disk.put(Table::Log, &key, &value).expect("written"),
-                    (key, None) => disk.remove(Table::Log, &key).expect("removed"),
-                }
-            }
-            disk.sync().await.expect("synced");
+        for number in numbers {
+            write_and_sync(&disk, number).await;
             disk.put_mark(&(number + 1).to_le_bytes()).expect("put");
             if number % MARK_SYNC_EVERY == 0 {
                 disk.sync_mark().await.expect("synced");
@@ -121,8 +134,7 @@ fn no_power_cut_loses_what_was_acknowledged() {
 
 #[test]
 fn no_power_cut_and_no_kill_while_it_is_opened_makes_the_disk_unreadable() {
-    // The last acknowledgement before the disk is opened for the second time, again and again.
-    let while_it_is_opened = (0..2 * CUTS).map(|_| ACKNOWLEDGEMENTS / 2);
+    let while_it_is_opened = (0..4 * CUTS).map(|_| REOPENED_AFTER);
     let Some(failures) = cut("", while_it_is_opened) else { return };
     assert!(failures.is_empty(), "{} cuts:\n{}", failures.len(), failures.join("\n"));
 }
