@@ -5,12 +5,13 @@ use std::io;
 use std::net::SocketAddr;
 
 use bytes::{Buf as _, Bytes, BytesMut};
-use signpost_remoting::{FrameCodec, response};
+use signpost_remoting::FrameCodec;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio_util::codec::Decoder as _;
 
 use crate::Result;
 use crate::load::{Callers, ClientConnection, connect, open_callers};
+use crate::support::calls::success;
 
 const READ_BYTES: usize = 64 * 1024;
 /// The length before each frame.
@@ -57,10 +58,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> FrameConnection<S> {
         let length = self.next_frame().await?;
         let bytes = self.buffer[..length].to_vec();
         let answer = FrameCodec::default().decode(&mut self.buffer)?.ok_or("half an answer")?;
-        match answer.code {
-            response::SUCCESS => Ok(bytes),
-            code => Err(format!("code {code}: {:?}", answer.remark).into()),
-        }
+        Ok(success(answer).map(|_| bytes)?)
     }
 
     /// Reads until the next frame is there as a whole; its length with the prefix.

@@ -35,14 +35,17 @@ pub(crate) async fn done(
     to: impl Display,
     asked: RemotingCommand,
 ) -> Result<RemotingCommand, String> {
-    let answer = ask(client, to, asked).await?;
-    if answer.code == response::SUCCESS { Ok(answer) } else { Err(refusal(&answer)) }
+    success(ask(client, to, asked).await?)
 }
 
 /// The same for a request without fields whose answer is JSON.
 pub(crate) async fn fetch(client: &Client, to: impl Display, code: i32) -> Result<Value, String> {
     let answer = done(client, to, RemotingCommand::request(code)).await?;
     json::parse(&answer.body).map_err(|error| error.to_string())
+}
+
+pub(crate) fn success(answer: RemotingCommand) -> Result<RemotingCommand, String> {
+    if answer.code == response::SUCCESS { Ok(answer) } else { Err(refusal(&answer)) }
 }
 
 pub(crate) fn refusal(answer: &RemotingCommand) -> String {

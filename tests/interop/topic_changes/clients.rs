@@ -11,7 +11,7 @@ use super::brokers::Broker;
 use super::model::{Fault, Table, View, differences};
 use super::plan::TOPICS;
 use super::share::Queues;
-use crate::support::calls::{ask, messages, refusal};
+use crate::support::calls::{ask, messages, refusal, success};
 use crate::support::cluster::Cluster;
 
 /// What a message that makes its topic asks for: `send_header` names four queues, as Java's producers do.
@@ -47,8 +47,7 @@ pub(crate) struct Caller<'a> {
 impl Caller<'_> {
     pub(crate) async fn call(self, to: &str, asked: RemotingCommand) -> Outcome {
         match self.client.invoke(to, asked, self.timeout).await {
-            Ok(answer) if answer.code == response::SUCCESS => Outcome::Done,
-            Ok(answer) => Outcome::Failed(refusal(&answer)),
+            Ok(answer) => success(answer).map_or_else(Outcome::Failed, |_| Outcome::Done),
             Err(InvokeError::NotSent(cause)) => Outcome::Failed(cause.to_string()),
             Err(InvokeError::Unknown(cause)) => Outcome::Unknown(cause.to_string()),
         }
