@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use signpost_client::types::{AccessRole, NewProof, PutCredential, SigningKey as NewKey};
-use signpost_remoting::{ExtFields, RemotingCommand, SigningKey, request};
+use signpost_remoting::{RemotingCommand, SigningKey};
 use signpost_testkit::{report, requests};
 
 use crate::cluster::{self, BesideArgs};
@@ -50,10 +50,7 @@ pub(crate) async fn local(options: &LookupsArgs) -> Result<()> {
         servers.push((name, other.remoting(leader), other.pid(leader)));
     }
     let places: Vec<_> = servers.iter().map(|(_, address, _)| *address).collect();
-    let mut brokers = Vec::new();
-    for n in 0..BROKERS {
-        brokers.extend(Broker::connect(n, &places, TOPICS).await?);
-    }
+    let brokers = Broker::connect((0..BROKERS).map(|n| (n, &*places)), TOPICS).await?;
     all_at_once(&brokers).await?;
     let request = requests::frames(&[lookup()]);
     let answer = frames::answer(address, &request).await?;
@@ -127,9 +124,8 @@ pub(crate) async fn linearizable(options: &LookupsArgs) -> Result<()> {
 
 /// A lookup as a 5.x client sends it.
 fn lookup() -> RemotingCommand {
-    let ext =
-        ExtFields::new().with("topic", fixture::topic(0)).with("acceptStandardJsonOnly", true);
-    let mut command = RemotingCommand::request(request::GET_ROUTEINFO_BY_TOPIC).with_ext(ext);
+    let mut command = requests::route(&fixture::topic(0));
+    command.ext.insert("acceptStandardJsonOnly", "true");
     command.version = fixture::VERSION_5;
     command
 }

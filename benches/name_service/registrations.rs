@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use clap::Args;
 use signpost_local::usage::cpu_time;
-use signpost_remoting::{Client, RemotingCommand, response};
+use signpost_remoting::{Client, RemotingCommand};
 use signpost_testkit::report::{self, Rounds};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, interval_at, sleep_until};
@@ -98,12 +98,9 @@ async fn measure(
     pids: &[u32],
     converged: impl AsyncFn() -> u64,
 ) -> Result<Shown> {
-    let mut brokers = Vec::new();
-    for n in 0..options.brokers {
-        // Spread over the addresses.
-        let address = addresses[n % addresses.len()];
-        brokers.extend(Broker::connect(n, &[address], options.topics).await?);
-    }
+    // Spread over the addresses.
+    let places = (0..options.brokers).zip(addresses.chunks(1).cycle());
+    let brokers = Broker::connect(places, options.topics).await?;
     let (begun, before) = (Instant::now(), cpu_time(pids)?);
     all_at_once(&brokers).await?;
     let first_s = begun.elapsed().as_secs_f64();
@@ -139,19 +136,19 @@ pub(crate) struct Broker {
 }
 
 impl Broker {
-    /// The `n`th broker, as connected to each of these addresses.
+    /// Connects the broker of each number to each of its addresses.
     pub(crate) async fn connect(
-        n: usize,
-        addresses: &[SocketAddr],
+        places: impl Iterator<Item = (usize, &[SocketAddr])>,
         topics: usize,
     ) -> Result<Vec<Self>> {
-        let client = calls::client();
-        let registration = fixture::remoting_request(n, topics, 1);
         let mut connected = Vec::new();
-        for address in addresses.iter().map(SocketAddr::to_string) {
-            client.connection(&address, Instant::now() + TIMEOUT).await?;
-            let (client, registration) = (client.clone(), registration.clone());
-            connected.push(Self { client, address, registration });
+        for (n, addresses) in places {
+            let (client, registration) = (calls::client(), fixture::remoting_request(n, topics, 1));
+            for address in addresses.iter().map(SocketAddr::to_string) {
+                client.connection(&address, Instant::now() + TIMEOUT).await?;
+                let (client, registration) = (client.clone(), registration.clone());
+                connected.push(Self { client, address, registration });
+            }
         }
         Ok(connected)
     }
@@ -159,10 +156,7 @@ impl Broker {
     /// Registers, and expects success.
     async fn register(&self) -> Result<()> {
         let answer = self.client.invoke(&self.address, self.registration.clone(), TIMEOUT).await?;
-        match answer.code {
-            response::SUCCESS => Ok(()),
-            code => Err(format!("code {code}: {:?}", answer.remark).into()),
-        }
+        Ok(calls::success(answer).map(drop)?)
     }
 }
 
@@ -199,10 +193,8 @@ pub(crate) async fn repeats(options: &RepeatsArgs) -> Result<()> {
     ));
     let cluster = cluster::start(&[]).await;
     let addresses = cluster.name_servers();
-    let mut brokers = Vec::new();
-    for n in 0..options.brokers {
-        brokers.extend(Broker::connect(n, &addresses, options.topics).await?);
-    }
+    let places = (0..options.brokers).map(|n| (n, &*addresses));
+    let mut brokers = Broker::connect(places, options.topics).await?;
     // A few at a time: first registrations are large. The second time each replica still reads and
     // compares what it gets; from then on it knows the bytes.
     for some in (0..2).flat_map(|_| brokers.chunks(addresses.len())) {
@@ -230,9 +222,8 @@ pub(crate) async fn repeats(options: &RepeatsArgs) -> Result<()> {
     report::figure("log entries for one changed topic, told to all replicas", entries);
     report::at_most("bytes of that entry", bytes, CHANGE_BYTES_MAX);
 
-    if cluster.leader().await != (leader, term) {
-        return Err("the leadership changed, and its counters with it: run it again".into());
-    }
+    // The counters are those of one leader.
+    cluster.still_led_by(leader, term).await?;
     if grown > 0.0 || entries != 1.0 {
         return Err(format!("repeats wrote {grown} entries, one change {entries}").into());
     }
