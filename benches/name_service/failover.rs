@@ -4,6 +4,7 @@
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
@@ -14,6 +15,8 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
+use crate::support::cluster::Cluster;
+use crate::support::load::Load;
 use crate::{Result, cluster, fixture};
 
 /// The goals for half of all and for 99 of 100, in ms.
@@ -49,15 +52,14 @@ pub(crate) async fn run(&FailoverArgs { rounds }: &FailoverArgs) -> Result<()> {
         let stop = CancellationToken::new();
         let read = |survivor| read_until(cluster.http(survivor), stop.clone());
         let readers = JoinSet::from_iter(cluster.others(leader).into_iter().map(read));
-        let write = |writer| write_until(cluster.writer(), round, writer, stop.clone());
-        let writers = JoinSet::from_iter((0..WRITERS).map(write));
+        let writers = start_writers(&cluster, round);
         sleep(LEAD_IN).await;
         let (newcomer, killed) = (cluster.writer(), Instant::now());
         cluster.kill(leader);
         let first = first_write(&newcomer, round).await?;
         outages_ms.push(killed.elapsed().as_secs_f64() * 1e3);
         stop.cancel();
-        acknowledged.push(writers.join_all().await.into_iter().flatten().chain([first]).collect());
+        acknowledged.push(writers.stop().await.into_iter().flatten().chain([first]).collect());
         for (all, failed) in readers.join_all().await {
             (reads, failed_reads) = (reads + all, failed_reads + failed);
         }
@@ -106,23 +108,16 @@ async fn first_write(client: &Client, round: usize) -> Result<String> {
     }
 }
 
-/// Writes until told to stop; the keys that were acknowledged.
-async fn write_until(
-    client: Client,
-    round: usize,
-    writer: usize,
-    stop: CancellationToken,
-) -> BTreeSet<String> {
-    let mut acknowledged = BTreeSet::new();
-    for turn in (0..).take_while(|_| !stop.is_cancelled()) {
+/// Each client writes until the load is stopped, which yields the keys that were acknowledged.
+fn start_writers(cluster: &Cluster, round: usize) -> Load<Option<String>> {
+    let clients: Arc<[Client]> = (0..WRITERS).map(|_| cluster.writer()).collect();
+    Load::with(clients, WRITERS as u64, move |clients, writer, turn| async move {
         let key = format!("w{writer}-{turn}");
-        // Failed and unknown ones promise nothing.
-        if client.put_kv(&namespace(round), &key, "1", None).await.is_ok() {
-            acknowledged.insert(key);
-        }
+        let written = clients[writer as usize].put_kv(&namespace(round), &key, "1", None).await;
         sleep(PAUSE).await;
-    }
-    acknowledged
+        // Failed and unknown ones promise nothing.
+        written.is_ok().then_some(key)
+    })
 }
 
 /// Reads a route locally until told to stop; how often, and how often in vain.
