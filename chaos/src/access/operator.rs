@@ -9,6 +9,7 @@ use signpost_client::types::{
     AccessMode, AccessRole, NewProof, PutAccessMode, PutCredential, SigningKey,
 };
 use signpost_local::http::{Caller, ReplicaDialer, Request};
+use signpost_raft::machine::NodeId;
 use tokio::time::{Instant, sleep};
 
 use super::proofs::{BROKERS, FORMER_OPERATOR, OPERATORS, OTHER_BROKER, token_of};
@@ -36,7 +37,11 @@ impl<R: Fn() -> Vec<Replica>> AccessOperator<R> {
     /// Creates the credentials of a run whose brokers belong to these RocketMQ clusters, and has access control enforced.
     /// If a call does not succeed in time, the error says why its last try has failed.
     pub async fn enforce(&mut self, clusters: &[&str], within: Duration) -> Result<(), String> {
-        self.insist(requests_to_enforce(clusters), within).await
+        let deadline = Instant::now() + within;
+        for request in requests_to_enforce(clusters) {
+            self.insist(&request, None, deadline).await?;
+        }
+        Ok(())
     }
 
     /// Waits until each replica has applied all changes so far. Until then, it may not know a credential.
@@ -44,50 +49,40 @@ impl<R: Fn() -> Vec<Replica>> AccessOperator<R> {
         let deadline = Instant::now() + within;
         // This read is linearizable.
         let read = Request::get("/v1/brokers");
-        for (_, replica) in (self.replicas)() {
-            while let Err(why) = self.ask(replica.clone(), &read).await {
-                if Instant::now() >= deadline {
-                    return Err(format!("{replica}: {why}"));
-                }
-                sleep(AGAIN).await;
-            }
+        for (node, replica) in (self.replicas)() {
+            let answered = self.insist(&read, Some(node), deadline).await;
+            answered.map_err(|why| format!("{replica}: {why}"))?;
         }
         Ok(())
     }
 
     /// Says what happens to calls that are not allowed.
     pub async fn set_mode(&mut self, mode: AccessMode, within: Duration) -> Result<(), String> {
-        self.insist(vec![request_for_mode(mode)], within).await
+        self.insist(&request_for_mode(mode), None, Instant::now() + within).await
     }
 
-    async fn insist(&mut self, requests: Vec<Request>, within: Duration) -> Result<(), String> {
-        let deadline = Instant::now() + within;
-        for request in requests {
-            while let Err(why) = self.ask_all(&request).await {
-                if Instant::now() >= deadline {
-                    return Err(format!("{} {}: {why}", request.method, request.path));
+    /// Asks one replica after the other, or `only` one, until one has done it.
+    async fn insist(
+        &mut self,
+        request: &Request,
+        only: Option<NodeId>,
+        deadline: Instant,
+    ) -> Result<(), String> {
+        let is_asked = |(node, _): &Replica| only.is_none_or(|only| only == *node);
+        loop {
+            let mut failure = "there is no replica".to_owned();
+            for (_, replica) in (self.replicas)().into_iter().filter(is_asked) {
+                match self.caller.ask(replica, request, PATIENCE).await.answer() {
+                    Ok(answer) if answer.status == 200 => return Ok(()),
+                    Ok(answer) => failure = answer.text(),
+                    Err(why) => failure = why,
                 }
-                sleep(AGAIN).await;
             }
-        }
-        Ok(())
-    }
-
-    /// Asks one replica after the other until one has done it.
-    async fn ask_all(&mut self, request: &Request) -> Result<(), String> {
-        let mut failure = "there is no replica".to_owned();
-        for (_, replica) in (self.replicas)() {
-            match self.ask(replica, request).await {
-                Ok(()) => return Ok(()),
-                Err(why) => failure = why,
+            if Instant::now() >= deadline {
+                return Err(format!("{} {}: {failure}", request.method, request.path));
             }
+            sleep(AGAIN).await;
         }
-        Err(failure)
-    }
-
-    async fn ask(&mut self, replica: String, request: &Request) -> Result<(), String> {
-        let answer = self.caller.ask(replica, request, PATIENCE).await.answer()?;
-        if answer.status == 200 { Ok(()) } else { Err(answer.text()) }
     }
 }
 
