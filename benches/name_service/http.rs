@@ -77,18 +77,14 @@ impl ClientConnection for Connection {
 
 /// The bytes of a request; a body is JSON.
 pub(crate) fn request(method: &str, path: &str, body: &[u8]) -> Vec<u8> {
-    let mut bytes = format!("{method} {path} HTTP/1.1\r\nhost: bench\r\n").into_bytes();
+    let mut head = format!("{method} {path} HTTP/1.1\r\nhost: bench\r\n");
     if let Some(token) = TOKEN.filter(|_| method != "GET") {
-        bytes.extend_from_slice(format!("authorization: Bearer {token}\r\n").as_bytes());
+        head += &format!("authorization: Bearer {token}\r\n");
     }
     if !body.is_empty() {
-        let length = body.len();
-        let head = format!("content-type: application/json\r\ncontent-length: {length}\r\n");
-        bytes.extend_from_slice(head.as_bytes());
+        head += &format!("content-type: application/json\r\ncontent-length: {}\r\n", body.len());
     }
-    bytes.extend_from_slice(b"\r\n");
-    bytes.extend_from_slice(body);
-    bytes
+    [head.as_bytes(), b"\r\n", body].concat()
 }
 
 /// The value of a header. `name` ends with the colon.

@@ -5,6 +5,7 @@ use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::ops::Range;
 use std::process::Command;
 
+use itertools::Itertools as _;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use signpost_chaos::checks::Evidence;
@@ -74,9 +75,7 @@ pub(crate) fn each_in_its_process(
             });
         }
     });
-    let mut reports = reports.into_inner();
-    reports.sort_by_key(|report| report.seed);
-    reports
+    reports.into_inner().into_iter().sorted_by_key(|report| report.seed).collect()
 }
 
 fn in_its_process(seed: u64, environment: &[(&str, &str)]) -> Result<Report, String> {
@@ -88,8 +87,7 @@ fn in_its_process(seed: u64, environment: &[(&str, &str)]) -> Result<Report, Str
     let said = String::from_utf8_lossy(&output.stdout);
     let Some(line) = said.lines().find_map(|line| line.strip_prefix(MARK)) else {
         let complained = String::from_utf8_lossy(&output.stderr);
-        let lines: Vec<&str> = complained.lines().collect();
-        let end = lines[lines.len().saturating_sub(20)..].join("\n");
+        let end = complained.lines().tail(20).join("\n");
         return Err(format!("it ended with {} and no report:\n{end}", output.status));
     };
     serde_json::from_str(line).map_err(|error| format!("its report is unreadable: {error}"))

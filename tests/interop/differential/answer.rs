@@ -95,9 +95,7 @@ fn quoted(text: &str) -> String {
             '"' => in_string = !in_string,
             '{' | ',' if !in_string && rest.peek().is_some_and(char::is_ascii_digit) => {
                 quoted.push('"');
-                while let Some(digit) = rest.next_if(char::is_ascii_digit) {
-                    quoted.push(digit);
-                }
+                quoted.extend(rest.peeking_take_while(char::is_ascii_digit));
                 quoted.push('"');
             }
             _ => {}

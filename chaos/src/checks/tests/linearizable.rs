@@ -1,5 +1,6 @@
 use std::time::Duration;
 
+use itertools::Itertools as _;
 use signpost_namesrv::routes::command::RouteCommand;
 
 use super::story::{self, put, read, register, saw, unknown, unregister, wrote};
@@ -170,10 +171,8 @@ fn what_a_true_object_answers_always_has_an_order_and_what_is_changed_mostly_has
     for _ in 0..500 {
         let mut calls = generated(&mut random, 60);
         assert_eq!(search(&calls, step, STEPS_MAX), Found::Order, "{calls:?}");
-        let reads: Vec<usize> = (0..calls.len())
-            .filter(|place| matches!(calls[*place].call, RegisterCall::Read(_)))
-            .collect();
-        let place = *random.pick(&reads);
+        let reads = calls.iter().positions(|one| matches!(one.call, RegisterCall::Read(_)));
+        let place = *random.pick(&reads.collect_vec());
         let RegisterCall::Read(told) = calls[place].call else { unreachable!() };
         // Another value that was written at some time.
         let other = (told + 1 + random.below(59)) % 60;
