@@ -162,8 +162,7 @@ async fn an_ordered_consumer_keeps_its_lock_while_it_waits_at_a_damaged_record()
     })
     .await;
     let consumer = client_at(&address).consumer("g").subscribe("t", "*").client_id("c");
-    let consumer = consumer.ordered().leave_retries().commit_interval(PATIENCE);
-    let _consumer = consumer.start().await.unwrap();
+    let _consumer = consumer.ordered().commit_interval(PATIENCE).start().await.unwrap();
     // With a new lock it would ask for the offsets again, and forget how long it has to pause.
     let begin = [request::QUERY_CONSUMER_OFFSET, request::GET_MAX_OFFSET];
     for expected in begin.into_iter().chain([request::PULL_MESSAGE; 3]) {

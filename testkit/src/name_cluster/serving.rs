@@ -118,7 +118,8 @@ impl FakeCluster {
 
     async fn read_routes(&self, seen: &SeenRequest) -> Outcome {
         let one = seen.path.strip_prefix("/v1/routes/");
-        let topics = Vec::from_iter(one.or(seen.parameter("topics")).unwrap_or("").split(','));
+        let topics = one.or(seen.parameter("topics")).unwrap_or("").replace("%25", "%");
+        let topics = Vec::from_iter(topics.split(','));
         let applied = |state: &State| state.applied(seen.replica);
         let index = seen.number("index");
         let floor = seen.number("min_index").max(index).unwrap_or(0);
