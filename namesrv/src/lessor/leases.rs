@@ -6,7 +6,7 @@
 
 pub(super) mod planted;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use signpost_raft::machine::{Index, Term};
@@ -26,8 +26,6 @@ struct Lease {
     /// Whether the broker's connections and port show that its process has ended. The brake then counts it as missing.
     process_ended: bool,
     state: LeaseState,
-    /// The sequence number of the last call of [`Leases::reconcile`] that found this lease's registration.
-    seen: u64,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -71,11 +69,9 @@ pub(super) struct Leases {
     /// A gap between rounds of at most this length never restarts the leases.
     tolerated_gap: Duration,
     by_key: BTreeMap<BrokerKey, Lease>,
-    /// How many leases are in the state `ExpiryUnknown`. It is nearly always 0, and then a round
+    /// Whether a lease may be in the state `ExpiryUnknown`. It is nearly always false, and then a round
     /// does not search for them.
-    undecided: usize,
-    /// The number of the latest call of [`Leases::reconcile`].
-    reconcile_pass: u64,
+    has_unknown_expiries: bool,
 }
 
 impl Lease {
@@ -126,7 +122,7 @@ impl Leases {
             // A new leadership is detected by its term number, not by status notifications: between two notifications
             // this replica may have lost the leadership and won it again.
             self.term = term;
-            self.undecided = 0;
+            self.has_unknown_expiries = false;
             self.confirmed_from = Some(started);
             self.by_key.values_mut().for_each(|lease| lease.begin_term(now));
             return RoundEffect::NewTerm;
@@ -134,7 +130,7 @@ impl Leases {
         let previous = self.confirmed_from.unwrap_or(started);
         let gap = now.saturating_duration_since(previous);
         self.confirmed_from = Some(previous.max(started));
-        if self.undecided > 0 {
+        if self.has_unknown_expiries {
             self.resolve_unknown_expiries(started);
         }
         let extended = if gap > self.tolerated_gap { self.extend_after(gap, now) } else { 0 };
@@ -151,12 +147,13 @@ impl Leases {
     }
 
     fn resolve_unknown_expiries(&mut self, round_started: Instant) {
+        self.has_unknown_expiries = false;
         for lease in self.by_key.values_mut() {
-            if let LeaseState::ExpiryUnknown { since } = lease.state
-                && since <= round_started
-            {
+            let LeaseState::ExpiryUnknown { since } = lease.state else { continue };
+            if since <= round_started {
                 lease.state = LeaseState::Live;
-                self.undecided -= 1;
+            } else {
+                self.has_unknown_expiries = true;
             }
         }
     }
@@ -173,16 +170,8 @@ impl Leases {
             suspected: false,
             process_ended: false,
             state: LeaseState::Live,
-            seen: self.reconcile_pass,
         };
-        let former = self.by_key.insert(key.clone(), lease);
-        self.count_removed(former.as_ref());
-    }
-
-    fn count_removed(&mut self, lease: Option<&Lease>) {
-        if lease.is_some_and(|lease| matches!(lease.state, LeaseState::ExpiryUnknown { .. })) {
-            self.undecided -= 1;
-        }
+        self.by_key.insert(key.clone(), lease);
     }
 
     /// Renews the lease of a registration that the route tables hold. A registration without a lease gets one. Returns
@@ -215,13 +204,11 @@ impl Leases {
         alive: impl Iterator<Item = (&'a BrokerKey, Index, Duration)>,
         now: Instant,
     ) -> Vec<EndedLease> {
-        self.reconcile_pass += 1;
-        let mut found = 0;
+        let mut found = Vec::with_capacity(self.by_key.len());
         for (key, epoch, ttl) in alive {
-            found += 1;
+            found.push(key);
             match self.by_key.get_mut(key) {
                 Some(lease) if lease.epoch >= epoch => {
-                    lease.seen = self.reconcile_pass;
                     if lease.epoch == epoch && lease.ttl != ttl {
                         (lease.ttl, lease.deadline) = (ttl, now + ttl);
                     }
@@ -229,10 +216,11 @@ impl Leases {
                 _ => self.grant(key, epoch, ttl, now),
             }
         }
-        if self.by_key.len() == found {
+        if self.by_key.len() == found.len() {
             return Vec::new();
         }
-        let gone = self.by_key.iter().filter(|(_, lease)| lease.seen < self.reconcile_pass);
+        let found = BTreeSet::from_iter(found);
+        let gone = self.by_key.iter().filter(|(key, _)| !found.contains(key));
         let gone: Vec<_> = gone.map(|(key, lease)| (key.clone(), lease.epoch)).collect();
         gone.into_iter().filter_map(|(key, epoch)| self.end(&key, epoch)).collect()
     }
@@ -287,7 +275,7 @@ impl Leases {
     pub(super) fn mark_expiry_unknown(&mut self, key: &BrokerKey, epoch: Index, now: Instant) {
         if let Some(lease) = self.lease_in(key, epoch, LeaseState::Expiring) {
             lease.state = LeaseState::ExpiryUnknown { since: now };
-            self.undecided += 1;
+            self.has_unknown_expiries = true;
         }
     }
 
@@ -311,7 +299,6 @@ impl Leases {
             return None;
         }
         let lease = self.by_key.remove(key)?;
-        self.count_removed(Some(&lease));
         Some(EndedLease { key: key.clone(), ttl: lease.ttl })
     }
 
