@@ -27,17 +27,6 @@ const SCAN_INTERVAL_MAX: Duration = Duration::from_millis(800);
 /// are already marked as expiring.
 pub(super) const PROPOSALS_AT_ONCE: usize = 256;
 
-/// What is known of a proposed expiry.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum ExpiryOutcome {
-    /// It is not decided yet.
-    Pending,
-    /// It is decided, and the tables show how.
-    Decided,
-    /// This replica has lost its leadership or its quorum, so the outcome is treated as unknown.
-    Unknown,
-}
-
 impl Lessor {
     /// Scans the leases regularly. The first scan is 5 s after the start, as in RocketMQ
     /// (`RouteInfoManager.scanNotActiveBroker`). Later pauses are at most 1/8 of the shortest ttl.
@@ -119,8 +108,7 @@ impl Lessor {
         brokers
             .retain(|(key, epoch)| state.leases.mark_expiring(key, *epoch, unless_renewed_after));
         for broker in &brokers {
-            let outcome = watch::Sender::new(ExpiryOutcome::Pending);
-            state.pending.insert(broker.clone(), outcome);
+            state.pending.insert(broker.clone(), watch::Sender::new(()));
         }
         if !brokers.is_empty() {
             let (lessor, due, term) = (Arc::clone(self), stream::iter(brokers.clone()), round.term);
@@ -151,22 +139,20 @@ impl Lessor {
             );
         }
         let mut state = self.state.lock();
-        let state = &mut *state;
-        let outcome = match proposed {
+        let waiting = state.pending.remove(&(key.clone(), epoch));
+        match proposed {
             // This replica may have lost the leadership. The expiry counts as undecided until a later round shows
             // whether it was applied.
             Err(ProposeError::NotLeader { .. } | ProposeError::Unknown) => {
                 state.leases.mark_expiry_unknown(&key, epoch, Instant::now());
-                ExpiryOutcome::Unknown
             }
             // If it was applied, `observe` has removed the lease. If it was not, the lease goes on.
             Ok(_) | Err(_) => {
                 state.leases.cancel_expiry(&key, epoch);
-                ExpiryOutcome::Decided
+                if let Some(waiting) = waiting {
+                    waiting.send_replace(());
+                }
             }
-        };
-        if let Some(waiting) = state.pending.remove(&(key, epoch)) {
-            waiting.send_replace(outcome);
         }
     }
 

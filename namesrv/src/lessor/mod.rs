@@ -11,14 +11,13 @@
 //! | nothing is acknowledged while an expiry is being decided | [`Lessor::renew`], [`expiry`] |
 //! | an expiry needs a confirmed round; a silent broker must be overdue in two consecutive scans | [`expiry`] |
 //!
-//! `brake` stops expiries when too many brokers are missing at once. `repeats` renews leases of stock brokers.
+//! `brake` stops expiries when too many brokers are missing at once.
 //! `state` keeps leases and brake in step with the tables. `planted` holds bugs for tests.
 
 mod brake;
 mod expiry;
 mod leases;
 mod planted;
-mod repeats;
 mod state;
 
 use std::sync::Arc;
@@ -27,14 +26,12 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use signpost_raft::machine::{Index, NodeId};
-use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
-use self::expiry::ExpiryOutcome;
 use self::leases::{RoundEffect, ttl_of};
-use self::state::LessorState;
+use self::state::{LessorState, PendingExpiry};
 use crate::alarms::{Alarms, MASS_EXPIRY};
-use crate::answers::{Heartbeat, Renewed};
+use crate::answers::{Heartbeat, Renewed, StockRenewal, StockRenewalAnswer};
 use crate::background_tasks::BackgroundTasks;
 use crate::config::{NodeConfig, Timings};
 use crate::errors::{ServiceError, Unavailable};
@@ -71,7 +68,7 @@ enum RenewalOutcome {
     /// The lease has its full ttl again.
     Renewed(Renewed),
     /// An expiry of this lease is being decided. Judge the renewal again when the outcome is known.
-    Expiring(watch::Receiver<ExpiryOutcome>),
+    Expiring(PendingExpiry),
     /// The round belongs to an earlier term than the leases. Judge the renewal again after a new round.
     Outdated,
 }
@@ -120,6 +117,44 @@ impl Lessor {
                 RenewalOutcome::Outdated => {}
             }
         }
+    }
+
+    /// Renews the leases of stock brokers, for repeated registrations (103), heartbeats (904) and queries of the data
+    /// version (322). One round confirms all of these renewals. The answers are in the order of the renewals.
+    /// They say which registrations must be compared anew.
+    ///
+    /// # Errors
+    /// No quorum answered in time. No lease was renewed.
+    pub(crate) async fn renew_unchanged(
+        &self,
+        renewals: &[StockRenewal],
+        deadline: Instant,
+    ) -> Result<Vec<StockRenewalAnswer>, ServiceError> {
+        let round = self.rounds.confirm(deadline).await?;
+        renewals.iter().map(|renewal| self.renew_repeat(&round, renewal)).collect()
+    }
+
+    fn renew_repeat(
+        &self,
+        round: &Round,
+        repeat: &StockRenewal,
+    ) -> Result<StockRenewalAnswer, ServiceError> {
+        let StockRenewal { key, epoch, content_digest } = repeat;
+        let heartbeat = Heartbeat { key: key.clone(), incarnation: None, epoch: *epoch };
+        match self.renew(round, &heartbeat) {
+            Ok(RenewalOutcome::Renewed(_)) => {}
+            Err(ServiceError::Unavailable(why)) => return Err(why.into()),
+            Ok(_) | Err(_) => return Ok(StockRenewalAnswer::CompareAnew),
+        }
+        // These tables are at least as new as the round, so "unchanged" is true now.
+        let view = self.published.load();
+        let live = view.tables.registration(key).filter(|live| live.epoch == *epoch);
+        Ok(match live {
+            Some(live) if content_digest.is_none_or(|of| of == live.content_digest) => {
+                StockRenewalAnswer::Unchanged { master: view.tables.master_of(key) }
+            }
+            _ => StockRenewalAnswer::CompareAnew,
+        })
     }
 
     /// Renews the lease of a registration that the leader has found unchanged. Returns `None` if the caller must compare
@@ -275,13 +310,9 @@ impl Lessor {
 }
 
 /// Waits until the outcome of an expiry is known. It fails if the deadline passes or the leadership changes before that.
-async fn wait_for(
-    mut outcome: watch::Receiver<ExpiryOutcome>,
-    deadline: Instant,
-) -> Result<(), ServiceError> {
-    let decided = outcome.wait_for(|outcome| *outcome != ExpiryOutcome::Pending);
-    match timeout_at(deadline, decided).await {
-        Ok(Ok(outcome)) if *outcome == ExpiryOutcome::Decided => Ok(()),
+async fn wait_for(mut outcome: PendingExpiry, deadline: Instant) -> Result<(), ServiceError> {
+    match timeout_at(deadline, outcome.changed()).await {
+        Ok(Ok(())) => Ok(()),
         _ => Err(Unavailable::ExpiryUndecided.into()),
     }
 }

@@ -8,19 +8,22 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::brake::Brake;
-use super::expiry::ExpiryOutcome;
 use super::leases::{Leases, ttl_of};
 use crate::config::NodeConfig;
 use crate::routes::changes::{Changes, RegistrationEvent};
 use crate::routes::command::BrokerKey;
 use crate::routes::tables::RouteTables;
 
+/// It gets a message when a proposed expiry is decided, and the tables show how. It is closed without a message if the
+/// outcome is unknown, because this replica has lost its leadership or its quorum.
+pub(super) type PendingExpiry = watch::Receiver<()>;
+
 pub(super) struct LessorState {
     pub(super) leases: Leases,
     pub(super) brake: Brake,
     /// Expiries that this replica has proposed and whose outcome it does not know yet. They outlast a change of term:
     /// the lease is expiring for as long as the proposal may still reach a log.
-    pub(super) pending: BTreeMap<(BrokerKey, Index), watch::Sender<ExpiryOutcome>>,
+    pub(super) pending: BTreeMap<(BrokerKey, Index), watch::Sender<()>>,
     /// The index of the tables with which the last scan has reconciled the leases.
     pub(super) reconciled_index: Option<Index>,
 }
@@ -82,15 +85,11 @@ impl LessorState {
     }
 
     /// Returns a receiver for the outcome of this lease's expiry.
-    pub(super) fn outcome_of(
-        &self,
-        key: &BrokerKey,
-        epoch: Index,
-    ) -> watch::Receiver<ExpiryOutcome> {
+    pub(super) fn outcome_of(&self, key: &BrokerKey, epoch: Index) -> PendingExpiry {
         match self.pending.get(&(key.clone(), epoch)) {
             Some(sender) => sender.subscribe(),
             // This replica has lost its leadership or its quorum, and no later round has decided the outcome yet.
-            None => watch::channel(ExpiryOutcome::Unknown).1,
+            None => watch::channel(()).1,
         }
     }
 }
