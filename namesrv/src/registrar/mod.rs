@@ -133,17 +133,14 @@ impl NameService {
             let round = self.rounds.confirm_as_leader(deadline).await?;
             let view = self.published.load();
             let patch = &*self.topics.patch_without_deleted(patch);
-            match view.tables.admit_patch(patch) {
-                Admission::Unchanged { epoch } => {
-                    let incarnation = Some(patch.claim.incarnation);
-                    let heartbeat = Heartbeat { key: patch.key.clone(), incarnation, epoch };
-                    match self.lessor.renew_after_comparison(&round, &heartbeat, deadline).await? {
-                        Some(renewed) => return Ok(Patched { epoch, index: renewed.index }),
-                        None => continue,
-                    }
+            let is_retry = view.tables.admit_patch(patch)?.is_none();
+            if is_retry {
+                let (incarnation, epoch) = (Some(patch.claim.incarnation), patch.epoch);
+                let heartbeat = Heartbeat { key: patch.key.clone(), incarnation, epoch };
+                match self.lessor.renew_after_comparison(&round, &heartbeat, deadline).await? {
+                    Some(renewed) => return Ok(Patched { epoch, index: renewed.index }),
+                    None => continue,
                 }
-                Admission::Change(_) | Admission::NewEpoch { .. } => {}
-                Admission::Refused(refusal) => return Err(refusal.into()),
             }
             drop(view);
             let command = RouteCommand::Patch(patch.clone());

@@ -21,7 +21,7 @@ use super::pace::{Pace, at_once};
 use super::row::Registration;
 use super::tables::RouteTables;
 
-/// What a registration or a patch means for the tables.
+/// What a registration means for the tables.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Admission<'a> {
     /// Nothing is written, and the lease is renewed. There are three cases: a retry; an unchanged registration that has
@@ -197,8 +197,8 @@ impl RouteTables {
         }
     }
 
-    /// Decides about a patch.
-    pub(crate) fn admit_patch<'a>(&self, patch: &'a Patch) -> Admission<'a> {
+    /// Decides about a patch. `None` means that it is a retry, which changes nothing.
+    pub(crate) fn admit_patch<'a>(&self, patch: &'a Patch) -> Result<Option<Change<'a>>, Refusal> {
         at_once(self.admit_patch_in_steps(patch, &mut Pace::default()))
     }
 
@@ -207,22 +207,19 @@ impl RouteTables {
         &self,
         patch: &'a Patch,
         pace: &mut Pace,
-    ) -> Admission<'a> {
+    ) -> Result<Option<Change<'a>>, Refusal> {
         let incarnation = Some(patch.claim.incarnation);
-        let live = match self.registration_in_epoch(&patch.key, incarnation, patch.epoch) {
-            Ok(live) => live,
-            Err(refusal) => return Admission::Refused(refusal),
-        };
+        let live = self.registration_in_epoch(&patch.key, incarnation, patch.epoch)?;
         let filter_servers = self.filter_servers(&patch.key);
         let difference = Difference::of_patch(live, patch, filter_servers, pace).await;
         if patch.claim.seq > live.claim.seq {
             let (base, claim) = (live.base(), patch.claim);
-            return Admission::Change(Change { base, claim, difference, mappings: None });
+            return Ok(Some(Change { base, claim, difference, mappings: None }));
         }
         if patch.claim.seq == live.claim.seq && difference.is_empty() {
-            return Admission::Unchanged { epoch: live.epoch };
+            return Ok(None);
         }
-        Admission::Refused(Refusal::Stale { highest: live.claim })
+        Err(Refusal::Stale { highest: live.claim })
     }
 
     /// Decides about an unregistration. Returns false if the broker is not registered. The caller then still stores the

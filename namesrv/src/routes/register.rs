@@ -56,9 +56,9 @@ impl RouteTables {
         pace: &mut Pace,
     ) -> RouteOutcome {
         let changed = match self.admit_patch_in_steps(patch, pace).await {
-            Admission::Refused(refusal) => return RouteOutcome::Refused(refusal),
-            Admission::Unchanged { .. } => false,
-            Admission::Change(change) => {
+            Err(refusal) => return RouteOutcome::Refused(refusal),
+            Ok(None) => false,
+            Ok(Some(change)) => {
                 let live = self.live.get(&patch.key).expect("only a live one is changed");
                 let mut registration = Registration::clone(live);
                 registration.claim = change.claim;
@@ -66,7 +66,6 @@ impl RouteTables {
                 self.change(index, registration, &change, pace).await;
                 true
             }
-            Admission::NewEpoch { .. } => unreachable!("a patch never begins a registration"),
         };
         let master = self.master_of(&patch.key);
         RouteOutcome::Registered { epoch: patch.epoch, new_epoch: false, changed, master }
