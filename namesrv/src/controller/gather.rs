@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use futures_util::{StreamExt as _, stream};
 use tokio::time::Instant;
 
 use super::calls::GroupState;
@@ -21,8 +20,6 @@ use crate::service::request::Request;
 
 /// How long a replica has to answer. A dial takes less.
 const PATIENCE: Duration = Duration::from_millis(250);
-/// How many addresses are dialled at once.
-const DIALS_AT_ONCE: usize = 512;
 
 impl NameService {
     /// The groups that `is_wanted` selects, as this replica's tables have them, still without evidence.
@@ -102,11 +99,5 @@ impl NameService {
                 others.iter().flatten().filter_map(|all| all.get(number).copied()).collect();
             state.evidence.dialled(&state.group, own, &found, others.is_empty());
         }
-    }
-
-    /// Finds out whether anybody listens at these addresses. The leader names only addresses that may be dialled.
-    pub(crate) async fn dial_all(&self, sockets: &[SocketAddr]) -> Vec<Dialled> {
-        let dials: Vec<_> = sockets.iter().map(|socket| self.liveness.dial(*socket)).collect();
-        stream::iter(dials).buffered(DIALS_AT_ONCE).collect().await
     }
 }

@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep};
 
 use super::address::{port_of, socket_of};
 use super::connections::LiveBroker;
-use super::evidence::{ConnectionState, Probe, Probed, marker_key};
+use super::evidence::{ConnectionState, Dialled, Probe, Probed, marker_key};
 use super::others::{ChangeCursor, Connected};
 use crate::routes::command::BrokerKey;
 use crate::service::NameService;
@@ -99,6 +99,12 @@ impl NameService {
             Probed { dialled: Some((socket.ip(), self.liveness.dial(socket).await)), ..probed }
         });
         stream::iter(probed).buffered(DIALS_AT_ONCE).collect().await
+    }
+
+    /// Finds out whether anybody listens at these addresses. The leader names only addresses that may be dialled.
+    pub(crate) async fn dial_all(&self, sockets: &[SocketAddr]) -> Vec<Dialled> {
+        let dials: Vec<_> = sockets.iter().map(|socket| self.liveness.dial(*socket)).collect();
+        stream::iter(dials).buffered(DIALS_AT_ONCE).collect().await
     }
 
     /// Follows the connections of brokers to the other replicas, until this future is dropped.
