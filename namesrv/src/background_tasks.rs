@@ -7,18 +7,16 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 /// Starts tasks that end when the service stops, and notes if one of them panics. Clones share the tasks.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct BackgroundTasks {
-    tracker: TaskTracker,
-    stop: CancellationToken,
-    panicked: CancellationToken,
+    /// All tasks that a shutdown waits for. A task that is spawned on it directly runs to its end.
+    pub(crate) tracker: TaskTracker,
+    pub(crate) stop: CancellationToken,
+    /// It is cancelled when a task of [`Self::spawn`] has panicked.
+    pub(crate) panicked: CancellationToken,
 }
 
 impl BackgroundTasks {
-    pub(crate) fn new(tracker: TaskTracker, stop: CancellationToken) -> Self {
-        Self { tracker, stop, panicked: CancellationToken::new() }
-    }
-
     /// Runs a task until it ends or the service stops.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         let (stop, panicked) = (self.stop.clone(), self.panicked.clone());
@@ -28,11 +26,6 @@ impl BackgroundTasks {
                 panicked.cancel();
             }
         });
-    }
-
-    /// Waits until one of the tasks has panicked.
-    pub(crate) async fn panicked(&self) {
-        self.panicked.cancelled().await;
     }
 }
 

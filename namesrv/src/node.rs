@@ -1,11 +1,9 @@
 //! Puts the name service of one replica together.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock, Weak};
 
 use signpost_raft::replica::Replica;
 use tokio::sync::{SetOnce, broadcast};
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 
 use crate::access::SecretsKey;
 use crate::alarms::Alarms;
@@ -20,10 +18,7 @@ use crate::liveness::Liveness;
 use crate::log::{Log, Proposer, ReadRounds};
 use crate::machine::{PublishedTables, RouteMachine};
 use crate::reads::Reads;
-use crate::service::{
-    AccessControl, DrainClocks, NameService, Observer, PeerCallHandler, ServiceCounters,
-    change_sink,
-};
+use crate::service::{AccessControl, DrainClocks, NameService, PeerCallHandler, ServiceCounters};
 use crate::topics::Topics;
 
 /// A name service that waits for its log. [`Assembly::new`] makes the machine that the log is opened with, and
@@ -32,7 +27,9 @@ pub struct Assembly {
     config: NodeConfig,
     secrets_key: Option<SecretsKey>,
     published: Arc<PublishedTables>,
-    observer: Observer,
+    /// The service that is told of each publication, once there is one. The reference is weak, because the service holds
+    /// the log, which holds the machine, which holds this.
+    observer: Arc<OnceLock<Weak<NameService>>>,
 }
 
 impl Assembly {
@@ -47,8 +44,13 @@ impl Assembly {
             let expected = format!("a file made by `signpost certs`, but {why}");
             ServiceError::invalid("secrets-key-file", expected)
         })?;
-        let observer = Observer::default();
-        let machine = RouteMachine::new(change_sink(Arc::clone(&observer)));
+        let observer: Arc<OnceLock<Weak<NameService>>> = Arc::default();
+        let to_tell = Arc::clone(&observer);
+        let machine = RouteMachine::new(Box::new(move |changes, view| {
+            if let Some(service) = to_tell.get().and_then(Weak::upgrade) {
+                service.observe(changes, view);
+            }
+        }));
         let published = machine.published();
         Ok((Self { config, secrets_key, published, observer }, machine))
     }
@@ -64,8 +66,8 @@ impl Assembly {
     pub(crate) fn start(self, log: Arc<dyn Log>) -> Arc<NameService> {
         let Self { config, secrets_key, published, observer } = self;
         let limits = config.limits;
-        let (stop, tasks) = (CancellationToken::new(), TaskTracker::new());
-        let background = BackgroundTasks::new(tasks.clone(), stop.clone());
+        let background = BackgroundTasks::default();
+        let stop = background.stop.clone();
         let alarms = Arc::new(Alarms::default());
         let rounds = Arc::new(ReadRounds::new(Arc::clone(&log), limits.reads_waiting));
         let proposals =
@@ -108,7 +110,6 @@ impl Assembly {
             liveness,
             tally: Arc::default(),
             stop,
-            tasks,
             background,
             config,
         });

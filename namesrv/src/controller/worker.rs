@@ -65,7 +65,7 @@ impl NameService {
 
     /// Keeps the clock running, and notes who stops.
     async fn keep_heartbeats(&self) {
-        let (controller, mut changes) = (&self.controller, self.registration_changes());
+        let (controller, mut changes) = (&self.controller, self.registrations.subscribe());
         let mut swept = Duration::ZERO;
         loop {
             let change = tokio::time::timeout(2 * INTERVAL, changes.recv()).await;

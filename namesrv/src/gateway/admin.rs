@@ -145,7 +145,7 @@ pub(super) fn update_config(_: Admitted<'_>) -> Handled {
 /// Handles GET_NAMESRV_CONFIG (319). It returns the settings that have the same meaning in RocketMQ, under its names.
 /// Paths and everything about the machine are left out.
 pub(super) fn config(shared: &Arc<Shared>, _: RemotingCommand) -> Handled {
-    let (service, remoting) = (shared.service.config(), &shared.config);
+    let (service, remoting) = (&shared.service.config, &shared.config);
     let port = remoting.advertise.as_deref().and_then(|address| address.rsplit_once(':'));
     let properties = BTreeMap::from([
         ("brokerExpiredTimeoutMillis", service.timings.lease_ttl.as_millis().to_string()),

@@ -130,7 +130,7 @@ pub(super) fn controller_info(shared: &Arc<Shared>, _: RemotingCommand) -> Handl
     let reachable = || status.members.iter().filter(|member| !member.remoting.is_empty());
     let leader = reachable().find(|member| Some(member.id) == status.leader && !status.removed);
     let header = ControllerInfoHeader {
-        group: shared.service.config().cluster_name.clone(),
+        group: shared.service.config.cluster_name.clone(),
         leader_id: leader.map(|leader| leader.id.to_string()),
         leader_address: leader.map(|leader| leader.remoting.clone()),
         is_leader: Some(status.leader == Some(status.node_id)),

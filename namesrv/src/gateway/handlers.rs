@@ -111,9 +111,10 @@ pub(super) fn answer(
     let Some(handler) = handler_of(request.code) else {
         return Ok(Reply::Now(RemotingCommand::not_supported(request.code)));
     };
+    let limit = shared.service.config.limits.body_bytes;
     // Registrations have a limit of their own.
-    if request.code != code::REGISTER_BROKER && request.body.len() > shared.body_bytes_max {
-        let (what, limit) = ("bytes of body".into(), shared.body_bytes_max as u64);
+    if request.code != code::REGISTER_BROKER && request.body.len() > limit {
+        let (what, limit) = ("bytes of body".into(), limit as u64);
         return Err(ServiceError::TooLarge { what, limit });
     }
     let field = |name| request.ext.get(name).map(str::to_owned).ok_or(HeaderError::Missing(name));

@@ -91,7 +91,7 @@ pub async fn serve_on<L: Listener>(
     if let Some(keys) = listener.security().keys() {
         service.liveness.set_tls_keys(keys);
     }
-    let limits = limits_of(service.config());
+    let limits = limits_of(&service.config);
     let mut status = service.log.watch();
     let gateway = Arc::new(Gateway::new(service));
     let closing = shutdown.child_token();

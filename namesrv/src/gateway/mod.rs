@@ -62,8 +62,6 @@ struct Shared {
     service: Arc<NameService>,
     config: RemotingConfig,
     registrations: Arc<Registrations>,
-    /// The largest body of all requests except registrations.
-    body_bytes_max: usize,
     /// For lines about peers that do not speak RocketMQ's protocol.
     log_limit: LogLimit,
     /// The header of an answer that was read locally.
@@ -73,13 +71,12 @@ struct Shared {
 
 impl Gateway {
     fn new(service: Arc<NameService>) -> Self {
-        let config = service.config().remoting.clone();
+        let config = service.config.remoting.clone();
         let registrations = Registrations::start(&service);
         if config.notify_min_id_changed {
             notices::spawn(&service);
         }
         Self(Arc::new(Shared {
-            body_bytes_max: service.config().limits.body_bytes,
             service,
             config,
             registrations,

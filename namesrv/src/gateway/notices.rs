@@ -26,7 +26,7 @@ const TIMEOUT: Duration = Duration::from_millis(300);
 
 /// Sends notices until the service stops.
 pub(super) fn spawn(service: &Arc<NameService>) {
-    let mut changes = service.registration_changes();
+    let mut changes = service.registrations.subscribe();
     let client = Client::new(service.liveness.over_tls(ClientOptions::default()));
     let view = service.reads().view_unchecked();
     // The brokers of each group before the next change.
@@ -53,7 +53,7 @@ pub(super) fn spawn(service: &Arc<NameService>) {
                     && watched.log.watch().borrow().role == Role::Leader
                     && let Some(notice) = notice_of(&name, &before, now, &view.tables)
                 {
-                    watched.tasks.spawn(send(client.clone(), notice));
+                    watched.background.tracker.spawn(send(client.clone(), notice));
                 }
                 groups.insert(name, Arc::clone(now));
             }

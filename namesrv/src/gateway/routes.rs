@@ -22,7 +22,7 @@ const ZONE_NAME: &str = "__ZONE_NAME";
 /// The fast path for nearly all requests: 105 for a topic that exists, if the answer may come from this
 /// replica's tables, and the sender surely may read.
 pub(super) fn ready<'s>(shared: &'s Shared, request: &RemotingCommand) -> Option<Ready<'s>> {
-    if !shared.answers_locally() || request.body.len() > shared.body_bytes_max {
+    if !shared.answers_locally() || request.body.len() > shared.service.config.limits.body_bytes {
         return None;
     }
     let look = |view: &View| match shared.surely_may_read(view.tables.access(), request) {

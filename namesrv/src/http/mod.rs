@@ -178,7 +178,7 @@ pub fn router_with_storage(
     storage: impl Fn() -> Option<Storage> + Send + Sync + 'static,
 ) -> HttpApi {
     let storage = Box::new(storage);
-    let config = service.config().clone();
+    let config = service.config.clone();
     let endpoints = endpoint_table();
     let mut paths: Vec<_> = endpoints.iter().map(|call| call.path).collect();
     paths.dedup();

@@ -100,7 +100,7 @@ impl ReplicaMetrics {
 
     fn connections(&self, out: &mut MetricsWriter<'_>) -> fmt::Result {
         let open = self.service.tally.connections.load(Ordering::Relaxed);
-        let max = self.service.config().remoting.connections as u64;
+        let max = self.service.config.remoting.connections as u64;
         out.gauges([
             ("remoting_connections", "Open connections on 9876", open),
             ("remoting_connections_max", "Most of them that there may be at once", max),

@@ -79,7 +79,7 @@ impl AccessControl {
         alarms: Arc<Alarms>,
         secrets_key: Option<SecretsKey>,
     ) -> Self {
-        let control = Self {
+        Self {
             published,
             alarms,
             secrets: SigningSecrets::new(secrets_key),
@@ -87,9 +87,7 @@ impl AccessControl {
             denied: AtomicU64::new(0),
             observed: AtomicU64::new(0),
             log_limit: LogLimit::default(),
-        };
-        control.refresh();
-        control
+        }
     }
 
     pub(crate) fn mode(&self) -> AccessMode {
@@ -173,7 +171,7 @@ impl AccessControl {
         self.secrets.problem().into_iter().collect()
     }
 
-    /// Decrypts the signing secrets if the table has changed. This is called after each publication.
+    /// Decrypts the signing secrets if the table has changed. This is called at the start and after each publication.
     pub(crate) fn refresh(&self) {
         if self.secrets.are_of(self.published.peek().tables.access()) {
             return;

@@ -1,29 +1,16 @@
 //! What a replica does besides answering calls: it runs background tasks, and reacts to each change of the tables.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, OnceLock, Weak};
 
 use signpost_raft::machine::{NodeId, Term};
 use tokio::time::{Instant, timeout_at};
 
 use super::NameService;
 use crate::log::{Role, Status};
-use crate::machine::{ChangeSink, View};
+use crate::machine::View;
 use crate::routes::command::ExpiryCause;
 use crate::routes::{Changes, RegistrationChange, RegistrationEvent};
-
-/// The service that is told of each publication, once there is one. The reference is weak, because the service holds
-/// the log, which holds the machine, which holds this.
-pub(crate) type Observer = Arc<OnceLock<Weak<NameService>>>;
-
-/// The callback by which the machine tells the service of new tables.
-pub(crate) fn change_sink(observer: Observer) -> ChangeSink {
-    Box::new(move |changes, view| {
-        if let Some(service) = observer.get().and_then(Weak::upgrade) {
-            service.observe(changes, view);
-        }
-    })
-}
 
 fn leadership(status: &Status) -> (Term, Role, Option<NodeId>) {
     (status.term, status.role, status.leader)
@@ -51,7 +38,7 @@ impl NameService {
     /// Waits until a background task has panicked. The replica must then end: without its scanner, for example, it would
     /// seem healthy and expire nobody. A panic in a client's call fails only that call.
     pub async fn panicked(&self) {
-        self.background.panicked().await;
+        self.background.panicked.cancelled().await;
     }
 
     /// Runs a background task until it ends or the service stops.
@@ -98,7 +85,7 @@ impl NameService {
     }
 
     /// New tables were published. The log calls this between two applies, so it must be quick.
-    fn observe(&self, changes: &Changes, view: &View) {
+    pub(crate) fn observe(&self, changes: &Changes, view: &View) {
         self.access.refresh();
         // The lessor is told first, so that a registration has its lease before waiting reads are woken.
         self.lessor.observe(changes, &view.tables);

@@ -163,7 +163,9 @@ impl NameService {
             }
             // A replica makes this request in its own name. That includes `AddMember`, by which it reports its new
             // address.
-            (None, _) if needs_no_caller(request) => Ok(self.own_caller(request.name())),
+            (None, need) if need.is_none() || matches!(request, Request::AddMember { .. }) => {
+                Ok(self.own_caller(request.name()))
+            }
             // The forwarding replica has named no caller: its tables do not show yet that the
             // cluster's upgrade is finished.
             (None, _) if self.access.mode() == AccessMode::Enforced => {
@@ -340,11 +342,6 @@ impl NameService {
         let answers = allowed.into_iter().map(answer);
         Ok(answers.map(|answer| answer.unwrap_or(StockRenewalAnswer::CompareAnew)).collect())
     }
-}
-
-/// Whether a replica may make this request by itself, without a caller.
-fn needs_no_caller(request: &Request) -> bool {
-    request.need().is_none() || matches!(request, Request::AddMember { .. })
 }
 
 /// Describes a request for the server's log. Returns `Some` only for changes of the cluster whose caller no Raft entry

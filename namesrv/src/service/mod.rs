@@ -40,10 +40,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use signpost_raft::machine::NodeId;
 use tokio::sync::{SetOnce, broadcast};
 use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 
 pub(crate) use self::access::AccessControl;
-pub(crate) use self::background::{Observer, change_sink};
 pub(crate) use self::calls::AdmittedCaller;
 pub(crate) use self::drains::{DrainClocks, refuse_unsafe_drain};
 pub use self::forwarding::PeerCallHandler;
@@ -79,7 +77,8 @@ pub struct NameService {
     pub(crate) proposals: Proposer,
     pub(crate) alarms: Arc<Alarms>,
     pub(crate) access: AccessControl,
-    /// Registrations that have begun and ended in this replica's tables.
+    /// Registrations that begin and end in this replica's tables, with cause and index. A subscriber that falls too far
+    /// behind gets an error, and looks at the tables instead.
     pub(crate) registrations: broadcast::Sender<RegistrationChange>,
     pub(crate) outgoing_limit: ConcurrencyLimit,
     pub(crate) outgoing_vital_limit: ConcurrencyLimit,
@@ -97,8 +96,6 @@ pub struct NameService {
     /// The requests of RocketMQ's protocol, counted.
     pub(crate) tally: Arc<Tally>,
     pub(crate) stop: CancellationToken,
-    /// All tasks that a shutdown waits for, including those of `background`.
-    pub(crate) tasks: TaskTracker,
     pub(crate) background: BackgroundTasks,
 }
 
@@ -129,10 +126,6 @@ pub struct Counters {
 }
 
 impl NameService {
-    pub(crate) fn config(&self) -> &NodeConfig {
-        &self.config
-    }
-
     /// What this replica knows of itself and its cluster.
     pub fn status(&self) -> Status {
         self.log.status()
@@ -169,17 +162,11 @@ impl NameService {
         tokio::time::Instant::now() + self.config.timings.call_timeout
     }
 
-    /// Registrations that begin and end from now on, with cause and index, as this replica's tables see it. A listener
-    /// that falls too far behind gets an error, and looks at the tables instead.
-    pub(crate) fn registration_changes(&self) -> broadcast::Receiver<RegistrationChange> {
-        self.registrations.subscribe()
-    }
-
     /// Stops the background tasks and ends waiting reads. Later calls are refused, because this replica is stopping.
     pub async fn shutdown(&self) {
         self.stop.cancel();
-        self.tasks.close();
-        self.tasks.wait().await;
+        self.background.tracker.close();
+        self.background.tracker.wait().await;
     }
 
     /// What it has done since start, and what it is doing now.

@@ -175,7 +175,7 @@ async fn a_replica_that_has_moved_tells_the_leader_that_looks_for_it_elsewhere()
 #[tokio::test(start_paused = true)]
 async fn who_holds_connections_hears_of_each_removal_with_cause_and_index() {
     let Scene { log, service } = Scene::new();
-    let mut changes = service.registration_changes();
+    let mut changes = service.registrations.subscribe();
     let applied = log.apply(RouteCommand::Register(registration("a", 1, &["T"])));
     sleep(Duration::from_secs(150)).await;
     let began = changes.recv().await.expect("it began");

@@ -97,7 +97,7 @@ impl NameService {
                 TopicChange::Delete => locked.delete(&caller, tables).await,
             }
         };
-        let changed = self.tasks.spawn(task).await;
+        let changed = self.background.tracker.spawn(task).await;
         changed.unwrap_or_else(|_| Err(ServiceError::unknown("the change was interrupted")))
     }
 }

@@ -49,7 +49,7 @@ fn is_known_within(ttl_ms: u64) -> Duration {
 impl NameService {
     /// Works on the pending changes while this replica leads.
     pub(crate) async fn run_topics(self: Arc<Self>) {
-        let mut registrations = self.registration_changes();
+        let mut registrations = self.registrations.subscribe();
         let mut retries: BTreeMap<BrokerName, Retry> = BTreeMap::new();
         loop {
             tokio::select! {

@@ -73,7 +73,7 @@ struct PendingRegistration {
 
 /// Handles REGISTER_BROKER (103).
 pub(super) fn register(Admitted { shared, connection, caller, request }: Admitted<'_>) -> Handled {
-    let limit = shared.service.config().limits.registration_bytes;
+    let limit = shared.service.config.limits.registration_bytes;
     if request.body.len() > limit {
         let (what, limit) = ("bytes of this registration".into(), limit as u64);
         return Err(ServiceError::TooLarge { what, limit });
@@ -119,21 +119,21 @@ fn unanswered<T: Send + 'static>(task: JoinHandle<T>) -> Reply {
 impl Registrations {
     /// Starts the background tasks, which end with the service.
     pub(super) fn start(service: &Arc<NameService>) -> Arc<Self> {
-        let places = service.config().limits.registrations_waiting.min(Semaphore::MAX_PERMITS);
+        let places = service.config.limits.registrations_waiting.min(Semaphore::MAX_PERMITS);
         let (renewals, queue) = mpsc::channel(places);
         service.spawn(renewals::send_all(Arc::clone(service), queue));
         let registrations = Arc::new(Self {
             service: Arc::clone(service),
             requests: Mutex::default(),
             renewals,
-            decoder: RegistrationDecoder::new(service.config()),
+            decoder: RegistrationDecoder::new(&service.config),
             repeated: AtomicU64::new(0),
             compared: AtomicU64::new(0),
         });
         // The next two tasks also handle the presence requests of brokers that register over HTTP.
         service.spawn(Arc::clone(service).report_disconnected());
         service.spawn(Arc::clone(service).follow_connections());
-        service.spawn(watch::follow(Arc::clone(&registrations), service.registration_changes()));
+        service.spawn(watch::follow(Arc::clone(&registrations), service.registrations.subscribe()));
         registrations
     }
 
@@ -232,7 +232,7 @@ impl Registrations {
         let (pending, service) = (Arc::clone(pending), Arc::clone(&self.service));
         let read = move || {
             let PendingRegistration { request, header, key, .. } = &*pending;
-            let config = service.config();
+            let config = &service.config;
             let inflated_bytes_max = config.remoting.inflated_bytes;
             let version = request.version;
             let body = RegisterBody::decode(header, version, &request.body, inflated_bytes_max)?;
@@ -246,7 +246,7 @@ impl Registrations {
         let (master_addr, ha_server_addr) = master.unzip();
         let header = RegisterBrokerResponseHeader { ha_server_addr, master_addr };
         let table = || kv::table(&self.service.reads().view_unchecked().tables, ORDER_TOPIC_CONFIG);
-        let order_conf = self.service.config().remoting.return_order_conf.then(table).flatten();
+        let order_conf = self.service.config.remoting.return_order_conf.then(table).flatten();
         done().with_ext(header.to_ext()).with_body(order_conf.unwrap_or_default())
     }
 
@@ -294,7 +294,7 @@ impl Registrations {
     }
 
     fn deadline(&self) -> Instant {
-        Instant::now() + self.service.config().remoting.write_patience
+        Instant::now() + self.service.config.remoting.write_patience
     }
 }
 
