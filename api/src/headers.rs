@@ -1,5 +1,7 @@
 //! Names of the API's headers. They are in lower case because constants of the crate `http` must be.
 
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+
 /// Applied log index at which the answer was read.
 pub const INDEX: &str = "signpost-index";
 /// Routes: log index of their last change. A route's deletion counts as a change.
@@ -31,16 +33,7 @@ pub const BACKUP: &str = "application/vnd.signpost.backup";
 /// RocketMQ's names contain `%` and `|` (`%RETRY%group`).
 #[must_use]
 pub fn encode_name(name: &str) -> String {
-    const HEX: &[u8; 16] = b"0123456789ABCDEF";
-    let mut out = String::with_capacity(name.len());
-    for &byte in name.as_bytes() {
-        if byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_' | b'~') {
-            out.push(char::from(byte));
-        } else {
-            out.push('%');
-            out.push(char::from(HEX[usize::from(byte >> 4)]));
-            out.push(char::from(HEX[usize::from(byte & 15)]));
-        }
-    }
-    out
+    const ENCODED: &AsciiSet =
+        &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+    utf8_percent_encode(name, ENCODED).collect()
 }
