@@ -17,7 +17,7 @@
 //! If an attempt of a write may have been executed, the call is never reported as failed, also when a later attempt is
 //! refused. A slow read is also sent to a second replica (hedged). A write never is.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -26,6 +26,7 @@ use futures_util::stream::FuturesUnordered;
 use http_body_util::Full;
 use hyper::Request as HttpRequest;
 use hyper::header::{self, HeaderValue};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
@@ -87,14 +88,6 @@ impl Shared {
         Self { options, token, dialer, replicas, session, history, jitter }
     }
 
-    pub(crate) fn replicas(&self) -> MutexGuard<'_, Replicas> {
-        self.replicas.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    pub(crate) fn session(&self) -> MutexGuard<'_, Session> {
-        self.session.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Makes attempts until there is an answer, a final refusal, or the deadline has passed.
     pub(crate) async fn call(
         &self,
@@ -119,7 +112,7 @@ impl Shared {
         loop {
             let now = Instant::now();
             if now >= launch_at && now < launch_before {
-                let next = self.replicas().next(now, &tried);
+                let next = self.replicas.lock().next(now, &tried);
                 if let Some(endpoint) = next {
                     tried.push(endpoint.number);
                     let until = self.attempt_deadline(request, now, deadline);
@@ -194,7 +187,7 @@ impl Shared {
         deadline: Instant,
     ) -> Verdict {
         let (history, seen) = {
-            let session = self.session();
+            let session = self.session.lock();
             (session.history.clone(), session.highest_index)
         };
         let floor = match request.floor {
@@ -217,7 +210,7 @@ impl Shared {
         let raw = match attempt {
             Ok(raw) => raw,
             Err(cause) => {
-                self.replicas().failed(endpoint.number, Instant::now());
+                self.replicas.lock().failed(endpoint.number, Instant::now());
                 let was_sent = matches!(cause, Cause::NoAnswer(_));
                 return Verdict::retry(cause, was_sent && request.kind != RequestKind::Read);
             }
@@ -230,7 +223,7 @@ impl Shared {
         let verdict = verdict::judge(request, shows_proof, raw, seen, floor);
         self.note(request, endpoint.number, &verdict);
         if lacks_quorum {
-            self.replicas().lacks_quorum(endpoint.number);
+            self.replicas.lock().lacks_quorum(endpoint.number);
         }
         verdict
     }
@@ -279,7 +272,7 @@ impl Shared {
             builder = builder.header(header::CONTENT_TYPE, "application/json");
         }
         let admin_token = self.options.admin_token.clone().filter(|_| request.admin);
-        if let Some(token) = admin_token.or_else(|| self.token.get()) {
+        if let Some(token) = admin_token.or_else(|| self.token.present.lock().clone()) {
             if !self.dialer.is_encrypted() {
                 self.token.goes_in_plain_text(authority);
             }
@@ -292,7 +285,7 @@ impl Shared {
 
     /// Notes the history of an answer, and tells those who watch [`Client::history`](crate::Client::history).
     fn observe(&self, generation: u64, freshness: &Freshness) -> AnswerHistory {
-        let mut session = self.session();
+        let mut session = self.session.lock();
         let seen = session.observe(generation, freshness.cluster.as_deref());
         let history = session.history.clone();
         if seen == AnswerHistory::Changed {
@@ -308,17 +301,17 @@ impl Shared {
         match verdict {
             Verdict::Done(RawAnswer { freshness, .. }) => {
                 if request.chooses_replica {
-                    self.replicas().succeeded(at);
+                    self.replicas.lock().succeeded(at);
                 }
                 if request.floor != Floor::NotIndexed {
-                    self.session().raise(freshness.index, freshness.cluster.as_deref());
+                    self.session.lock().raise(freshness.index, freshness.cluster.as_deref());
                 }
             }
             // A 421 without a reason comes from a proxy.
             Verdict::Retry { cause: Cause::Refused { problem, .. }, .. }
                 if problem.status == 421 && problem.reason.is_some() =>
             {
-                self.replicas().removed(at, problem.peers.clone());
+                self.replicas.lock().removed(at, problem.peers.clone());
             }
             Verdict::Retry { .. } | Verdict::Stop(_) => {}
         }

@@ -78,7 +78,7 @@ impl Client {
         // A caller that names a single replica may mean just this one. And each replica has its own admin token.
         let is_of_cluster = authorities.len() > 1 && options.admin_token.is_none();
         let shared = Shared::new(authorities, options, dialer, Arc::default());
-        shared.replicas().follows_members = is_of_cluster;
+        shared.replicas.lock().follows_members = is_of_cluster;
         Ok(Self { shared: Arc::new(shared), call_timeout })
     }
 
@@ -106,13 +106,13 @@ impl Client {
     /// `host:port` of all replicas that the client knows.
     #[must_use]
     pub fn replicas(&self) -> Vec<String> {
-        self.shared.replicas().authorities()
+        self.shared.replicas.lock().authorities()
     }
 
     /// The highest index of all answers from the present history. Later answers are not older.
     #[must_use]
     pub fn highest_index(&self) -> u64 {
-        self.shared.session().highest_index
+        self.shared.session.lock().highest_index
     }
 
     /// The history that the answers come from, and its changes.

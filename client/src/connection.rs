@@ -4,7 +4,6 @@
 //! connection when it failed. If not, the request has surely not been executed. Otherwise it may have been.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, PoisonError};
 
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
@@ -12,6 +11,7 @@ use hyper::body::Incoming;
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper::{HeaderMap, Request, StatusCode, header};
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -152,8 +152,7 @@ impl Endpoint {
     /// The most recently used idle connection that is still good.
     async fn take_idle(&self, options: &Options) -> Option<Sender> {
         loop {
-            let idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner).pop()?;
-            let (mut sender, since) = idle;
+            let (mut sender, since) = self.idle.lock().pop()?;
             if since.elapsed() <= options.max_idle
                 && !sender.is_closed()
                 && sender.ready().await.is_ok()
@@ -164,7 +163,7 @@ impl Endpoint {
     }
 
     fn put_idle(&self, sender: Sender, options: &Options) {
-        let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut idle = self.idle.lock();
         if !sender.is_closed() && idle.len() < options.max_idle_connections {
             idle.push((sender, Instant::now()));
         }

@@ -1,8 +1,8 @@
 //! The token that every call carries, and who could read it on its way.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use signpost_tls::address::{host_of, is_loopback};
 
 use crate::types::Secret;
@@ -10,19 +10,11 @@ use crate::types::Secret;
 /// The token of a client's calls. It can be replaced at any time.
 #[derive(Default)]
 pub(crate) struct CallToken {
-    present: Mutex<Option<Secret>>,
+    pub(crate) present: Mutex<Option<Secret>>,
     has_warned: AtomicBool,
 }
 
 impl CallToken {
-    pub(crate) fn get(&self) -> Option<Secret> {
-        self.present.lock().unwrap_or_else(PoisonError::into_inner).clone()
-    }
-
-    pub(crate) fn set(&self, token: Option<Secret>) {
-        *self.present.lock().unwrap_or_else(PoisonError::into_inner) = token;
-    }
-
     /// Warns, once, that a token goes to this replica in plain text, unless it stays on this machine.
     ///
     /// The token is sent all the same. Clusters in a network of their own are operated like this, and an administrator

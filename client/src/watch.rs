@@ -229,7 +229,7 @@ impl WatchTask {
             if generation != table.generation {
                 return;
             }
-            let chosen = self.client.shared.replicas().next(Instant::now(), &[]);
+            let chosen = self.client.shared.replicas.lock().next(Instant::now(), &[]);
             let Some(endpoint) = chosen else { return };
             // This is a clone, so `run` still sees a change on its own receiver.
             let mut wanted = self.wanted.clone();
@@ -247,7 +247,7 @@ impl WatchTask {
                 Err(cause) => {
                     let replica = &endpoint.authority;
                     tracing::debug!(%replica, %cause, "no longer waiting at this replica");
-                    self.client.shared.replicas().failed(endpoint.number, Instant::now());
+                    self.client.shared.replicas.lock().failed(endpoint.number, Instant::now());
                     return self.pause().await;
                 }
             }
@@ -265,7 +265,7 @@ impl WatchTask {
             // A replica that has had no quorum since its start tells no age.
             let age = age.or(raw.headers.contains_key(headers::INDEX).then(|| begun.elapsed()));
             if age.is_some_and(|age| age > self.options.max_quorum_age) {
-                self.client.shared.replicas().lacks_quorum(endpoint.number);
+                self.client.shared.replicas.lock().lacks_quorum(endpoint.number);
                 return Err(Cause::NoAnswer("it has lost its quorum".to_owned()));
             }
         }

@@ -7,7 +7,6 @@ use bytes::Bytes;
 use hyper::{Method, StatusCode};
 use serde::Serialize;
 
-use crate::outcome::{CallError, Cause};
 use crate::types::headers::encode_name;
 
 /// Whether a request may be sent again when its first attempt may have been executed.
@@ -88,11 +87,9 @@ impl Request {
     }
 
     /// Adds a body.
-    pub(crate) fn body<T: Serialize>(self, body: &T) -> Result<Self, CallError> {
-        let bytes = serde_json::to_vec(body).map_err(|error| {
-            CallError::Failed(Cause::Malformed(format!("the body could not be written: {error}")))
-        })?;
-        Ok(Self { body: bytes.into(), ..self })
+    pub(crate) fn body<T: Serialize>(self, body: &T) -> Self {
+        let bytes = serde_json::to_vec(body).expect("every body of the API can be written as JSON");
+        Self { body: bytes.into(), ..self }
     }
 
     /// Adds a query parameter.

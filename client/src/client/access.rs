@@ -20,7 +20,7 @@ impl Client {
     /// they carry none. Calls that need an administrator carry [`Options::admin_token`](crate::Options::admin_token)
     /// instead, if there is one.
     pub fn set_token(&self, token: Option<Secret>) {
-        self.shared.token.set(token);
+        *self.shared.token.present.lock() = token;
     }
 
     /// `GET /v1/access`: the mode, and all credentials without their secrets.
@@ -35,7 +35,7 @@ impl Client {
         credential: &PutCredential,
     ) -> CallResult<Written> {
         let request = Request::admin_change(Method::PUT, credential_path(name, ""));
-        self.json(&request.body(credential)?).await
+        self.json(&request.body(credential)).await
     }
 
     /// `DELETE /v1/access/credentials/{name}`: revokes it with all its proofs.
@@ -46,7 +46,7 @@ impl Client {
     /// `POST /v1/access/credentials/{name}/proofs`: adds a proof. Earlier ones stay valid.
     pub async fn add_proof(&self, credential: &str, proof: &NewProof) -> CallResult<ProofAdded> {
         let path = credential_path(credential, "/proofs");
-        self.json(&Request::admin_change(Method::POST, path).body(proof)?).await
+        self.json(&Request::admin_change(Method::POST, path).body(proof)).await
     }
 
     /// `DELETE /v1/access/credentials/{name}/proofs/{label}`: revokes one proof.
@@ -60,7 +60,7 @@ impl Client {
     /// # Errors
     /// Access control cannot be enforced yet. The error says why.
     pub async fn set_access_mode(&self, mode: &PutAccessMode) -> CallResult<Written> {
-        self.json(&Request::admin_change(Method::PUT, "/v1/access/mode").body(mode)?).await
+        self.json(&Request::admin_change(Method::PUT, "/v1/access/mode").body(mode)).await
     }
 
     /// `GET /v1/access/refusals`: calls that were refused, or would be if access control were enforced.
@@ -76,7 +76,7 @@ impl Client {
 
     /// `PUT /v1/access/broker-key`: the key with which replicas sign their calls to brokers.
     pub async fn set_broker_key(&self, key: &SigningKey) -> CallResult<Written> {
-        self.json(&Request::admin_change(Method::PUT, "/v1/access/broker-key").body(key)?).await
+        self.json(&Request::admin_change(Method::PUT, "/v1/access/broker-key").body(key)).await
     }
 
     /// `DELETE /v1/access/broker-key`: replicas no longer sign their calls to brokers.

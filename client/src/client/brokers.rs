@@ -55,7 +55,7 @@ impl Client {
     ) -> CallResult<Registered> {
         let claimed = registration.incarnation.is_some() && registration.seq.is_some();
         let request = Request::write(Method::PUT, broker.path("")).idempotent_if(claimed);
-        self.json(&request.optional("takeover", takeover.then_some(true)).body(registration)?).await
+        self.json(&request.optional("takeover", takeover.then_some(true)).body(registration)).await
     }
 
     /// `PATCH /v1/brokers/…/topics`: changes topics; None deletes one. If the outcome is unknown, send a whole registration
@@ -68,7 +68,7 @@ impl Client {
         broker: &BrokerIdentity,
         patch: &Patch,
     ) -> CallResult<Patched> {
-        let request = Request::write(Method::PATCH, broker.path("/topics")).body(patch)?;
+        let request = Request::write(Method::PATCH, broker.path("/topics")).body(patch);
         self.json(&Request { history_bound: true, ..request }).await
     }
 
@@ -77,7 +77,7 @@ impl Client {
     /// # Errors
     /// 410: register again; 409 `superseded`: stop.
     pub async fn heartbeat(&self, broker: &BrokerIdentity, beat: Heartbeat) -> CallResult<Renewed> {
-        let request = Request::write(Method::POST, broker.path("/heartbeat")).body(&beat)?;
+        let request = Request::write(Method::POST, broker.path("/heartbeat")).body(&beat);
         self.json(&Request { kind: RequestKind::Idempotent, history_bound: true, ..request }).await
     }
 
@@ -95,7 +95,7 @@ impl Client {
         let request = Request::write(Method::POST, broker.path("/presence"))
             .idempotent_if(true)
             .query("wait", format!("{}ms", wait.as_millis()))
-            .body(&Presence { epoch })?;
+            .body(&Presence { epoch });
         let (floor, history_bound, chooses_replica) = (Floor::NotIndexed, true, false);
         self.json(&Request { floor, wait, history_bound, chooses_replica, ..request }).await
     }
@@ -124,7 +124,7 @@ impl Client {
     /// 409: the id is in use, or no master can be elected yet.
     pub async fn join_group(&self, member: &BrokerIdentity, join: &Join) -> CallResult<Joined> {
         self.follow_members();
-        self.json(&Request::write(Method::POST, member.path("/join")).body(join)?).await
+        self.json(&Request::write(Method::POST, member.path("/join")).body(join)).await
     }
 
     /// `POST /v1/brokers/…/progress`: a member's heartbeat. Each replica must get it ([`Client::of_replica`]).
@@ -135,7 +135,7 @@ impl Client {
     ) -> CallResult<GroupRoles> {
         let request = Request::write(Method::POST, member.path("/progress"));
         let (floor, wait) = (Floor::NotIndexed, Duration::from_secs(1));
-        self.json(&Request { floor, wait, ..request.body(progress)? }).await
+        self.json(&Request { floor, wait, ..request.body(progress) }).await
     }
 
     /// `PUT /v1/brokers/…/in-sync`: a master asks for another in-sync set.
@@ -147,7 +147,7 @@ impl Client {
         master: &BrokerIdentity,
         set: &PutInSync,
     ) -> CallResult<GroupRoles> {
-        self.json(&Request::write(Method::PUT, master.path("/in-sync")).body(set)?).await
+        self.json(&Request::write(Method::PUT, master.path("/in-sync")).body(set)).await
     }
 
     /// `POST /v1/brokers/{cluster}/{name}/write-permission`: takes it from all topics of a broker, or gives it back.
@@ -162,6 +162,6 @@ impl Client {
     ) -> CallResult<PermissionChanged> {
         let (cluster, name) = (encode_name(cluster), encode_name(name));
         let path = format!("/v1/brokers/{cluster}/{name}/write-permission");
-        self.json(&Request::write(Method::POST, path).body(&WritePermission { writable })?).await
+        self.json(&Request::write(Method::POST, path).body(&WritePermission { writable })).await
     }
 }

@@ -58,7 +58,7 @@ impl Client {
     /// # Errors
     /// 404: there is no such broker. 503 `refused`: it has the last writable queues of a topic, or queues of an ordered or static topic.
     pub async fn drain(&self, broker: &str, drain: &PutDrain) -> CallResult<DrainChanged> {
-        self.json(&Request::admin_change(Method::PUT, drain_path(broker)).body(drain)?).await
+        self.json(&Request::admin_change(Method::PUT, drain_path(broker)).body(drain)).await
     }
 
     /// `DELETE /v1/drains/{broker}`: ends a drain before its time.

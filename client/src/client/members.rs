@@ -19,19 +19,19 @@ impl Client {
     /// given are gone. What cannot be an address is ignored.
     pub fn add_known_members<I: IntoIterator<Item: AsRef<str>>>(&self, members: I) {
         let members = members.into_iter().filter_map(|member| parse_replica(member.as_ref()).ok());
-        members.for_each(|member| self.shared.replicas().add(member, true));
+        members.for_each(|member| self.shared.replicas.lock().add(member, true));
     }
 
     /// Follows the members, also if only one replica was given. For calls that may run longer than the given replicas.
     pub(crate) fn follow_members(&self) {
-        self.shared.replicas().follows_members = true;
+        self.shared.replicas.lock().follows_members = true;
     }
 
     /// Asks for the members in the background, if this answer names a later membership than the known one.
     pub(crate) fn look_for_members(&self, answer: &RawAnswer) {
         let Some(index) = membership_index(answer) else { return };
         let cluster = answer.freshness.cluster.as_deref();
-        if self.shared.replicas().are_members_due(cluster, index, Instant::now()) {
+        if self.shared.replicas.lock().are_members_due(cluster, index, Instant::now()) {
             let client = self.clone();
             tokio::spawn(async move { client.fetch_members().await });
         }
@@ -56,7 +56,7 @@ impl Client {
         let said = status.value.members.iter().map(|member| parse_replica(&member.http));
         let members: Vec<String> = said.filter_map(Result::ok).collect();
         tracing::debug!(index, ?members, "the members of the name cluster");
-        self.shared.replicas().set_members(status.freshness.cluster, index, members);
+        self.shared.replicas.lock().set_members(status.freshness.cluster, index, members);
     }
 }
 

@@ -23,7 +23,7 @@ impl Client {
     /// `POST /v1/cluster/members`: adds a learner.
     pub async fn add_member(&self, id: u64, peer: &str) -> CallResult<Written> {
         let body = AddMember { id, peer: peer.to_owned() };
-        self.json(&admin(Method::POST, "/v1/cluster/members").body(&body)?).await
+        self.json(&admin(Method::POST, "/v1/cluster/members").body(&body)).await
     }
 
     /// `POST /v1/cluster/members/{id}/promote`: makes a learner a voter.
@@ -39,7 +39,7 @@ impl Client {
     /// `POST /v1/cluster/transfer`: hands leadership to `leader`.
     pub async fn transfer_leadership(&self, leader: u64) -> CallResult<serde_json::Value> {
         let request = admin(Method::POST, "/v1/cluster/transfer");
-        self.json(&request.body(&TransferLeader { leader })?).await
+        self.json(&request.body(&TransferLeader { leader })).await
     }
 
     /// `POST /v1/cluster/snapshot`: has a snapshot built; answers the index it holds.
@@ -67,14 +67,14 @@ impl Client {
     /// # Errors
     /// 404: there is no such group. 409: the member is unknown, dead or not in sync.
     pub async fn elect_master(&self, group: &str, elect: &ElectMaster) -> CallResult<GroupEntry> {
-        self.json(&Request::admin_change(Method::POST, group_path(group, "/election")).body(elect)?)
+        self.json(&Request::admin_change(Method::POST, group_path(group, "/election")).body(elect))
             .await
     }
 
     /// `PUT /v1/groups/{name}/preferred`: this member is made the master whenever it is in sync.
     pub async fn prefer_master(&self, group: &str, member: Option<u64>) -> CallResult<GroupEntry> {
         let request = Request::admin_change(Method::PUT, group_path(group, "/preferred"));
-        self.json(&request.body(&PreferMaster { member })?).await
+        self.json(&request.body(&PreferMaster { member })).await
     }
 
     /// `DELETE /v1/groups/{name}`: forgets one member, or the whole group. `force`: even if they are alive.
@@ -99,7 +99,7 @@ impl Client {
         if quorum {
             request.query.push("quorum".to_owned());
         }
-        let Some(endpoint) = self.shared.replicas().next(Instant::now(), &[]) else {
+        let Some(endpoint) = self.shared.replicas.lock().next(Instant::now(), &[]) else {
             return Err(CallError::Failed(Cause::Unreachable("no replica is known".to_owned())));
         };
         let answer = self.shared.attempt_once(&request, endpoint).await;

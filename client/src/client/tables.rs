@@ -93,7 +93,7 @@ impl Client {
         brokers: BTreeMap<String, TopicConfig>,
     ) -> CallResult<Written> {
         let request = Request::write(Method::PUT, topic_path(topic));
-        self.json(&request.body(&PutTopic { brokers })?).await
+        self.json(&request.body(&PutTopic { brokers })).await
     }
 
     /// `PUT /v1/topics/{topic}`: creates or changes it on all of these brokers. Settings that are None stay as they are.
@@ -107,7 +107,7 @@ impl Client {
         brokers: BTreeMap<String, TopicSettings>,
     ) -> CallResult<TopicChanged> {
         let request = Request::write(Method::PUT, topic_path(topic));
-        self.json(&request.body(&ChangeTopic { brokers })?).await
+        self.json(&request.body(&ChangeTopic { brokers })).await
     }
 
     /// `DELETE /v1/topics/{topic}`: deletes it everywhere. The answer names the brokers that have not deleted it
@@ -150,7 +150,7 @@ impl Client {
         if_index: Option<u64>,
     ) -> CallResult<Written> {
         let request = kv_write(Method::PUT, namespace, key, if_index);
-        self.json(&request.body(&PutKv { value: value.to_owned() })?).await
+        self.json(&request.body(&PutKv { value: value.to_owned() })).await
     }
 
     /// `DELETE /v1/kv/{namespace}/{key}`, if its `modified` is `if_index`.
