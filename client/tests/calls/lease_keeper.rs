@@ -2,10 +2,11 @@
 //! paused time, so that hours pass in milliseconds.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use hyper::Method;
+use parking_lot::Mutex;
 use signpost_client::types::{Conflict, Registration, TopicConfig};
 use signpost_client::{
     CallError, Incarnations, LeaseKeeper, LeaseOptions, LeaseStatus, Options, ReadMode, StopCause,
@@ -20,19 +21,18 @@ use crate::broker;
 const TTL: Duration = Duration::from_secs(120);
 
 fn keeper(fake: &FakeCluster) -> LeaseKeeper {
-    keeper_after(Vec::new(), fake, 7, "h:1")
+    keeper_on(Arc::new(Vec::new()), fake, 7, "h:1")
 }
 
-fn keeper_after(
-    former: Vec<u64>,
+fn keeper_on(
+    disk: Arc<dyn Incarnations>,
     fake: &FakeCluster,
     incarnation: u64,
     address: &str,
 ) -> LeaseKeeper {
     let registration = Registration { address: address.into(), ..Registration::default() };
     let options = LeaseOptions { incarnation, takeover: false, seed: Some(1) };
-    let client = fake.client(Options::default());
-    LeaseKeeper::start_on(Arc::new(former), client, broker(), registration, options)
+    LeaseKeeper::start_on(disk, fake.client(Options::default()), broker(), registration, options)
 }
 
 /// A cluster of this many replicas, and a keeper whose registration it has acknowledged.
@@ -263,7 +263,7 @@ async fn a_broker_that_has_moved_replaces_the_registration_of_its_own_disk_alone
     ] {
         let (fake, killed) = registered(1).await;
         drop(killed);
-        let moved = keeper_after(former.clone(), &fake, 11, "h:2");
+        let moved = keeper_on(Arc::new(former.clone()), &fake, 11, "h:2");
         let begun = Instant::now();
         let status =
             until(&moved, |status| status.epoch.is_some() || status.last_error.is_some()).await;
@@ -286,7 +286,7 @@ impl Incarnations for Disk {
     }
 
     fn rise(&self, incarnation: u64) -> std::io::Result<()> {
-        self.0.lock().unwrap().push(incarnation);
+        self.0.lock().push(incarnation);
         Ok(())
     }
 }
@@ -294,13 +294,10 @@ impl Incarnations for Disk {
 #[tokio::test(start_paused = true)]
 async fn a_new_disk_whose_clock_is_behind_gets_the_identity_once_nobody_alive_holds_it() {
     let fake = FakeCluster::new(1);
-    let ahead = keeper_after(Vec::new(), &fake, 1_000, "h:1");
+    let ahead = keeper_on(Arc::new(Vec::new()), &fake, 1_000, "h:1");
     until(&ahead, |status| status.epoch.is_some()).await;
     let disk = Arc::new(Disk::default());
-    let registration = Registration { address: "h:2".into(), ..Registration::default() };
-    let options = LeaseOptions { incarnation: 7, takeover: false, seed: Some(1) };
-    let client = fake.client(Options::default());
-    let behind = LeaseKeeper::start_on(disk.clone(), client, broker(), registration, options);
+    let behind = keeper_on(disk.clone(), &fake, 7, "h:2");
     let is_elsewhere = |status: &LeaseStatus| {
         let conflict = status.last_error.as_ref().and_then(CallError::conflict);
         conflict == Some(Conflict::LiveElsewhere)
@@ -313,5 +310,5 @@ async fn a_new_disk_whose_clock_is_behind_gets_the_identity_once_nobody_alive_ho
     let status = until(&behind, |status| status.epoch.is_some()).await;
     assert_eq!(status.stopped, None);
     assert_eq!(live().incarnation, Some(1_001));
-    assert_eq!(*disk.0.lock().unwrap(), [1_001]);
+    assert_eq!(*disk.0.lock(), [1_001]);
 }
