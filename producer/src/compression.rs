@@ -35,19 +35,6 @@ impl Codec {
                 Self::Zstd => sys_flag::COMPRESSION_ZSTD,
             }
     }
-
-    /// `None` means that the body is not compressed. Clients before 4.9.4 only knew zlib and set no type.
-    fn of(flag: i32) -> Result<Option<Self>, DecompressError> {
-        if flag & sys_flag::COMPRESSED == 0 {
-            return Ok(None);
-        }
-        match flag & sys_flag::COMPRESSION_MASK {
-            0 | sys_flag::COMPRESSION_ZLIB => Ok(Some(Self::Zlib)),
-            sys_flag::COMPRESSION_LZ4 => Ok(Some(Self::Lz4)),
-            sys_flag::COMPRESSION_ZSTD => Ok(Some(Self::Zstd)),
-            bits => Err(DecompressError::Unknown(bits)),
-        }
-    }
 }
 
 /// How a producer compresses.
@@ -125,16 +112,22 @@ pub enum DecompressError {
 /// # Errors
 /// See [`DecompressError`].
 pub fn decompress(flag: i32, body: &Bytes, limit_bytes: usize) -> Result<Bytes, DecompressError> {
-    match Codec::of(flag)? {
-        None => Ok(body.clone()),
-        Some(Codec::Zlib) => read(flate2::read::ZlibDecoder::new(&**body), limit_bytes),
-        Some(Codec::Lz4) => read(lz4_flex::frame::FrameDecoder::new(&**body), limit_bytes),
-        Some(Codec::Zstd) => {
+    if flag & sys_flag::COMPRESSED == 0 {
+        return Ok(body.clone());
+    }
+    match flag & sys_flag::COMPRESSION_MASK {
+        // Clients before 4.9.4 only knew zlib and set no type.
+        0 | sys_flag::COMPRESSION_ZLIB => {
+            read(flate2::read::ZlibDecoder::new(&**body), limit_bytes)
+        }
+        sys_flag::COMPRESSION_LZ4 => read(lz4_flex::frame::FrameDecoder::new(&**body), limit_bytes),
+        sys_flag::COMPRESSION_ZSTD => {
             let mut decoder = zstd::stream::read::Decoder::with_buffer(&**body)?;
             // A frame may ask for a window far beyond its content; the content is bounded below.
             decoder.window_log_max(ZSTD_WINDOW_LOG_MAX)?;
             read(decoder, limit_bytes)
         }
+        bits => Err(DecompressError::Unknown(bits)),
     }
 }
 
