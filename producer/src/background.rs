@@ -1,10 +1,11 @@
 //! The tasks that send heartbeats and probes to brokers.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt};
+use parking_lot::Mutex;
 use signpost_client::RouteTable;
 use signpost_remoting::body::heartbeat::{Heartbeat, ProducerData};
 use signpost_remoting::broker::{QueueHeader, UnregisterClientHeader};
@@ -82,11 +83,10 @@ impl Brokers {
         loop {
             sleep(detector.interval).await;
             let table = Arc::clone(&self.routes.borrow());
-            let lock = || faults.lock().unwrap_or_else(PoisonError::into_inner);
-            let faulty = lock().faulty_brokers();
+            let faulty = faults.lock().faulty_brokers();
             for broker in faulty {
                 let Some((topic, address)) = any_topic_of(&table, &broker) else {
-                    lock().forget(&broker);
+                    faults.lock().forget(&broker);
                     continue;
                 };
                 let first = QueueHeader { topic: topic.to_owned(), queue_id: 0 };
@@ -94,7 +94,7 @@ impl Brokers {
                     RemotingCommand::request(request::GET_MAX_OFFSET).with_ext(first.to_ext());
                 let answered = self.invoke(&broker, address, probe, detector.timeout).await;
                 if answered.is_ok_and(|answer| answer.code == response::SUCCESS) {
-                    lock().reached(&broker);
+                    faults.lock().reached(&broker);
                 }
             }
         }

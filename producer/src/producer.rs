@@ -1,9 +1,10 @@
 //! [`Producer`]: the public API.
 
 use std::hash::{BuildHasher, Hasher, RandomState};
+use std::sync::Arc;
 use std::sync::atomic::AtomicU16;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use parking_lot::Mutex;
 use signpost_client::{Client as Names, RouteTable, RouteWatch};
 use signpost_remoting::message::id::Process;
 use tokio::sync::{Semaphore, watch};
@@ -36,7 +37,8 @@ pub(crate) struct ProducerState {
     pub(crate) sends: Arc<Semaphore>,
     /// Each send that is under way holds one of these permits for each byte of its body.
     pub(crate) bytes: Arc<Semaphore>,
-    faults: Option<Arc<Mutex<FaultTable>>>,
+    /// The fault table, if slow and failing brokers are to be avoided.
+    pub(crate) faults: Option<Arc<Mutex<FaultTable>>>,
     /// Message ids are built from these two fields and the time.
     pub(crate) process: Process,
     pub(crate) counter: AtomicU16,
@@ -225,14 +227,6 @@ impl Producer {
         self.0.stop_background.token().cancel();
         self.0.background.wait().await;
         self.0.brokers.client.close();
-    }
-}
-
-impl ProducerState {
-    /// The fault table, if slow and failing brokers are to be avoided.
-    pub(crate) fn faults(&self) -> Option<MutexGuard<'_, FaultTable>> {
-        let table = self.faults.as_ref()?;
-        Some(table.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }
 

@@ -3,8 +3,9 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
+use parking_lot::Mutex;
 use signpost_client::{RouteTable, RouteWatch, WatchError};
 use tokio::time::{Instant, timeout_at};
 
@@ -58,7 +59,7 @@ impl Routes {
 
     /// A topic. Its route is watched from now on.
     pub(crate) fn topic(&self, name: &str) -> Result<Arc<TopicState>, Cause> {
-        let mut topics = self.topics.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut topics = self.topics.lock();
         topics.uses += 1;
         let now = topics.uses;
         if let Some((topic, used)) = topics.by_name.get_mut(name) {
@@ -129,7 +130,7 @@ impl Routes {
 
     /// Computes the topic's queues, but only once for each table: there are many sends, and few changes.
     fn compute(&self, topic: &TopicState, table: &Arc<RouteTable>) -> Arc<TopicQueues> {
-        let mut computed = topic.computed.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut computed = topic.computed.lock();
         if let Some((of, queues)) = &*computed
             && of.as_ptr() == Arc::as_ptr(table)
         {

@@ -19,6 +19,7 @@
 
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::attempt::may_have_stored;
@@ -136,7 +137,7 @@ impl ProducerState {
             return queues.find(queue).ok_or_else(|| Cause::QueueGone(queue.clone()));
         }
         let (name, position) = (&*topic.name, topic.next_position());
-        let preferred = self.faults().and_then(|faults| {
+        let preferred = self.faults.as_deref().map(Mutex::lock).and_then(|faults| {
             let now = Instant::now();
             let available = |broker: &str| faults.is_available(broker, now);
             let reachable = |broker: &str| faults.is_reachable(broker);
@@ -150,7 +151,7 @@ impl ProducerState {
 
     /// Tells the fault table, if there is one, how an attempt ended.
     fn record(&self, broker: &str, latency: Duration, ended: &Result<Vec<Sent>, Cause>) {
-        let Some(mut faults) = self.faults() else { return };
+        let Some(mut faults) = self.faults.as_deref().map(Mutex::lock) else { return };
         let FaultAvoidance { failure_latency, detector, .. } = faults.rules;
         let (latency, reachable) = match ended {
             Ok(_) | Err(Cause::Forbidden { .. }) => (latency, true),

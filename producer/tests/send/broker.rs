@@ -1,7 +1,8 @@
 //! A broker in memory behind a real TCP port, on RocketMQ's wire; it misbehaves when told to.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use signpost_remoting::message::batch;
 use signpost_remoting::send::{SendHeader, SendResponse};
 use signpost_remoting::{Connection, RemotingCommand, Reply, request};
@@ -63,7 +64,7 @@ impl Broker {
     }
 
     pub(crate) fn stored(&self) -> Vec<Stored> {
-        self.state.stored.lock().unwrap().clone()
+        self.state.stored.lock().clone()
     }
 
     /// Send requests seen, stored or not.
@@ -73,8 +74,7 @@ impl Broker {
 
     /// Requests of this code.
     pub(crate) fn requests(&self, code: i32) -> Vec<RemotingCommand> {
-        let requests = self.state.requests.lock().unwrap();
-        requests.iter().filter(|request| request.code == code).cloned().collect()
+        self.state.requests.lock().iter().filter(|request| request.code == code).cloned().collect()
     }
 
     /// Closes the port and all connections.
@@ -90,7 +90,7 @@ impl State {
     fn store(&self, request: &RemotingCommand) -> SendResponse {
         let header = SendHeader::decode(request.code, &request.ext).expect("a sound header");
         let queue_id = header.queue_id;
-        let mut stored = self.stored.lock().unwrap();
+        let mut stored = self.stored.lock();
         let same_queue = |other: &&Stored| other.header.queue_id == queue_id;
         let queue_offset = stored.iter().filter(same_queue).count() as i64;
         let (body, oneway) = (request.body.to_vec(), request.is_oneway());
@@ -105,7 +105,7 @@ impl State {
     }
 
     fn answer(&self, connection: &Connection, request: &RemotingCommand) -> Reply {
-        self.requests.lock().unwrap().push(request.clone());
+        self.requests.lock().push(request.clone());
         let mode = *self.changed.borrow();
         if !SENDS.contains(&request.code) {
             return match request.code {

@@ -1,7 +1,8 @@
 //! Hooks: called when and with what, and what their errors do.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use signpost_producer::{
     Cause, CheckForbiddenHook, HookError, Hooks, ProducerConfig, RpcHook, SendContext,
     SendMessageHook, Sent,
@@ -18,11 +19,11 @@ struct Recorder(Mutex<Vec<String>>);
 
 impl Recorder {
     fn note(&self, what: String) {
-        self.0.lock().unwrap().push(what);
+        self.0.lock().push(what);
     }
 
     fn seen(&self) -> Vec<String> {
-        std::mem::take(&mut self.0.lock().unwrap())
+        std::mem::take(&mut self.0.lock())
     }
 }
 
