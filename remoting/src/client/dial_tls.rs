@@ -28,10 +28,7 @@ pub enum DialTls {
 /// Does the TLS handshake on the connections that `dial` makes.
 pub(super) fn over(dial: Dial, tls: TlsClient, when: DialTls) -> Dial {
     let dialer = Arc::new(TlsDialer { dial, tls, when, plain: Mutex::default() });
-    Arc::new(move |address| {
-        let dialer = Arc::clone(&dialer);
-        Box::pin(async move { dialer.dial(address).await })
-    })
+    Arc::new(move |address| Box::pin(Arc::clone(&dialer).dial(address)))
 }
 
 struct TlsDialer {
@@ -43,7 +40,7 @@ struct TlsDialer {
 }
 
 impl TlsDialer {
-    async fn dial(&self, address: String) -> io::Result<(Box<dyn Stream>, SocketAddr)> {
+    async fn dial(self: Arc<Self>, address: String) -> io::Result<(Box<dyn Stream>, SocketAddr)> {
         if self.plain.lock().get(&address).is_some_and(|until| Instant::now() < *until) {
             return (self.dial)(address).await;
         }
