@@ -12,6 +12,7 @@ use signpost_remoting::Handler;
 use signpost_remoting::body::Subscription;
 use signpost_remoting::body::heartbeat::SUBSCRIBE_ALL;
 use signpost_remoting::message::unix_ms;
+use smart_default::SmartDefault;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
@@ -27,7 +28,7 @@ use crate::error::{Error, check_group, check_name};
 const RETRIES: u32 = 16;
 
 /// What a consumer was told.
-#[derive(Debug, Default)]
+#[derive(Debug, SmartDefault)]
 pub(super) struct Settings {
     pub(super) group: String,
     pub(super) client_id: String,
@@ -41,27 +42,17 @@ pub(super) struct Settings {
     pub(super) is_pull: bool,
     pub(super) leaves_retries: bool,
     pub(super) max_retries: Option<u32>,
+    #[default(Duration::from_secs(1))]
     pub(super) retry_pause: Duration,
+    #[default(Amount { messages: 1000, bytes: 16 << 20 })]
     pub(super) buffer: Amount,
+    #[default(Duration::from_secs(1))]
     pub(super) commit_interval: Duration,
+    #[default(Duration::from_secs(10))]
     pub(super) handover_timeout: Duration,
 }
 
 impl Settings {
-    /// The defaults for a member of this group.
-    fn new(group: String) -> Self {
-        let random = RandomState::new().build_hasher().finish();
-        Self {
-            group,
-            client_id: format!("signpost@{}#{random:016x}", std::process::id()),
-            retry_pause: Duration::from_secs(1),
-            buffer: Amount { messages: 1000, bytes: 16 << 20 },
-            commit_interval: Duration::from_secs(1),
-            handover_timeout: Duration::from_secs(10),
-            ..Self::default()
-        }
-    }
-
     /// Refuses settings that cannot work.
     fn check(&self) -> Result<(), Error> {
         check_group(&self.group)?;
@@ -103,7 +94,9 @@ pub struct ConsumerBuilder {
 impl Client {
     /// Begins to set up a consumer of this group. All members of a group must subscribe to the same topics and tags.
     pub fn consumer(&self, group: impl Into<String>) -> ConsumerBuilder {
-        let settings = Settings::new(group.into());
+        let random = RandomState::new().build_hasher().finish();
+        let client_id = format!("signpost@{}#{random:016x}", std::process::id());
+        let settings = Settings { group: group.into(), client_id, ..Settings::default() };
         ConsumerBuilder { client: self.clone(), settings, topics: Vec::new(), progress_file: None }
     }
 }
