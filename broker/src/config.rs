@@ -271,8 +271,8 @@ impl BrokerConfig {
         let longest_delay = delays.into_iter().max().unwrap_or_default();
         if self.retention.as_millis() <= u128::from(longest_delay.unsigned_abs()) {
             let problem = format!(
-                "must be longer than the longest delay level ({longest_delay} ms): delayed messages \
-                 would go before they are due"
+                "must be longer than the longest delay level ({longest_delay} ms): the log is kept \
+                 until its delayed messages are delivered"
             );
             return error("retention", problem);
         }

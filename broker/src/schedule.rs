@@ -103,9 +103,11 @@ impl Schedule {
     pub(crate) fn first_waiting(&self, reader: &Reader) -> Option<u64> {
         let progress = self.progress().unwrap_or_default().offset_table;
         let waiting = (1..=DELAY_LEVELS_MAX).filter_map(|level| {
-            let first = reader.stored_bounds(SCHEDULE_TOPIC, queue_of(level)).min_offset;
-            let next = progress.get(&level).map_or(first, |next| first.max(*next));
-            reader.position(SCHEDULE_TOPIC, queue_of(level), next)
+            let bounds = reader.stored_bounds(SCHEDULE_TOPIC, queue_of(level));
+            let next = progress.get(&level).copied().unwrap_or(0).max(bounds.min_offset);
+            // A message whose entry cannot be read may be anywhere in the log.
+            let position = || reader.position(SCHEDULE_TOPIC, queue_of(level), next).unwrap_or(0);
+            (next < bounds.max_offset).then(position)
         });
         waiting.min()
     }

@@ -11,6 +11,7 @@ async fn old_segments_go_with_their_queue_and_index_files() {
         store.note_ages(now_ms);
         assert_eq!(clean(&store, now_ms), Cleaned::default(), "none is an hour old");
     }
+    assert_eq!(store.clean(HOUR_MS + 6, 1).unwrap().expired, 0, "the first one is still needed");
     let before = ["commitlog", "consumequeue", "index"].map(|name| disk.files(name).len());
     let expired = clean(&store, HOUR_MS + 6).expired;
     assert_eq!(expired, before[0] - 1, "all but the one that is written");
