@@ -33,7 +33,7 @@ impl Mark {
     }
 
     /// `None` means that the queue still has this message, or has deleted it for its age. Otherwise the offset at which
-    /// the messages begin that have replaced it.
+    /// the messages begin that have replaced it. That offset means nothing if [`HeldQueue::peek`] was told of a reset.
     pub(super) async fn replaced_from(
         self,
         held: &Arc<HeldQueue>,
@@ -96,13 +96,14 @@ impl HeldQueue {
         let PullResponse { next_begin_offset: to, min_offset, max_offset, .. } = there.offsets;
         let is_expired = offset < min_offset && to == min_offset;
         if there.is_moved && !is_expired && offset <= max_offset {
+            tracing::warn!(queue = %self.queue, to, "the broker has moved the offset");
             self.with(|state| state.seek(to));
         }
         Ok(there)
     }
 
     /// Checks the marks. `false` means that the messages were replaced, and the queue is read again from the first new
-    /// one.
+    /// one; or that the group's offset was reset.
     pub(super) async fn is_unchanged(self: &Arc<Self>) -> Result<bool, Error> {
         let (marks, request) = self.with(|state| (state.marks, state.request.clone()));
         let Some(marks) = marks else { return Ok(true) };
