@@ -222,7 +222,7 @@ impl WatchTask {
 
     /// Waits for changes until the periodic full read is due, the topics change or the replica fails.
     async fn long_poll(&mut self, topics: &BTreeSet<String>) {
-        let poll_at = Instant::now() + self.options.poll;
+        let begun = Instant::now();
         loop {
             let table = self.table_sender.borrow().clone();
             let generation = self.client.history().borrow().generation;
@@ -238,9 +238,9 @@ impl WatchTask {
             let answered = tokio::select! {
                 biased;
                 answered = self.client.shared.attempt_once(&request, Arc::clone(&endpoint)) => answered,
-                Err(cause) = self.probe(&endpoint) => Err(cause),
+                Err(cause) = self.probe(&endpoint, begun) => Err(cause),
                 _ = wanted.changed() => return,
-                () = sleep_until(poll_at) => return,
+                () = sleep_until(begun + self.options.poll) => return,
             };
             match answered.and_then(RawAnswer::parse) {
                 Ok(answer) => self.publish(topics, generation, answer),
@@ -255,14 +255,14 @@ impl WatchTask {
     }
 
     /// Probes the replica until it fails or has lost its quorum.
-    async fn probe(&self, endpoint: &Arc<Endpoint>) -> Result<Infallible, Cause> {
-        let (request, begun) = (Request::read("/livez", Floor::NotIndexed), Instant::now());
+    async fn probe(&self, endpoint: &Arc<Endpoint>, begun: Instant) -> Result<Infallible, Cause> {
+        let request = Request::read("/livez", Floor::NotIndexed);
         loop {
             sleep(self.options.probe).await;
             let raw = self.client.shared.attempt_once(&request, Arc::clone(endpoint)).await?;
             self.client.look_for_members(&raw);
             let age = raw.freshness.quorum_age_ms.map(Duration::from_millis);
-            // A replica that has had no quorum since its start tells no age.
+            // A replica that has had no quorum since its start tells no age. The time since the last full read stands in.
             let age = age.or(raw.headers.contains_key(headers::INDEX).then(|| begun.elapsed()));
             if age.is_some_and(|age| age > self.options.max_quorum_age) {
                 self.client.shared.replicas.lock().lacks_quorum(endpoint.number);
