@@ -113,7 +113,7 @@ async fn dispatch(cli: Cli) -> Result<u8, Failure> {
         Command::Chaos(options) => chaos::run(&options, format).await,
         Command::Namesrv(options) => serve::namesrv::run(&options).await,
         Command::Broker(options) => serve::broker::run(&options).await,
-        Command::Produce(options) => produce::run(&options, format).await,
+        Command::Produce(options) => produce::run(*options, format).await,
         Command::Consume(options) => consume::run(&options, format).await,
         Command::Consumers(options) => cli::consumers::run(&options, format).await,
         Command::Route(options) => cli::route::run(&options, format).await,

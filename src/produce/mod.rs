@@ -22,6 +22,7 @@ use parking_lot::Mutex;
 use signpost_options::{parse_bytes, parse_duration};
 use signpost_producer::{
     Codec, Compression, FaultAvoidance, Hooks, Message, Producer, ProducerConfig, RpcHook,
+    SendError,
 };
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
@@ -191,20 +192,10 @@ fn size(text: &str) -> Result<usize, String> {
     Ok(bytes)
 }
 
-#[derive(Debug, Clone, Copy)]
-enum How {
-    Sync,
-    Async,
-    OneWay,
-    Batch(u64),
-    /// With an order key: see [`in_order`].
-    InOrder,
-}
-
 /// What the workers share.
 struct Job {
+    options: ProduceArgs,
     producer: Producer,
-    how: How,
     /// Time between two messages; None: no limit.
     spacing: Option<Duration>,
     begun: Instant,
@@ -218,25 +209,17 @@ struct Job {
     stop: CancellationToken,
 }
 
-pub(crate) async fn run(options: &ProduceArgs, format: Format) -> Result<u8, Failure> {
+pub(crate) async fn run(options: ProduceArgs, format: Format) -> Result<u8, Failure> {
     let stop = stop::on_signals()?;
     if let Some(warning) = options.tag_warning() {
         tracing::warn!("{warning}");
     }
-    let source = MessageSource::open(options).await?;
+    let source = MessageSource::open(&options).await?;
     let config = options.config()?;
     let producer = Producer::start(&options.target.client()?, config.clone());
     let count = source.count();
-    let how = match options.batch {
-        Some(messages) => How::Batch(messages.into()),
-        None if options.order_key.is_some() => How::InOrder,
-        None if options.oneway => How::OneWay,
-        None if options.asynchronous => How::Async,
-        None => How::Sync,
-    };
     let job = Arc::new(Job {
         producer: producer.map_err(Failure::usage)?,
-        how,
         spacing: options.rate.map(|rate| Duration::from_secs(1) / rate),
         begun: Instant::now(),
         source: tokio::sync::Mutex::new((source, 0)),
@@ -244,12 +227,13 @@ pub(crate) async fn run(options: &ProduceArgs, format: Format) -> Result<u8, Fai
         pending: TaskTracker::new(),
         progress: progress(count)?,
         stop,
+        options,
     });
     let mut workers = JoinSet::new();
-    if options.order_key.is_some() {
+    if job.options.order_key.is_some() {
         workers.spawn(work_in_order(Arc::clone(&job), config));
     } else {
-        for _ in 0..options.concurrency {
+        for _ in 0..job.options.concurrency {
             workers.spawn(work(Arc::clone(&job)));
         }
     }
@@ -264,7 +248,7 @@ pub(crate) async fn run(options: &ProduceArgs, format: Format) -> Result<u8, Fai
     job.progress.finish_and_clear();
     let stopped_at = job.source.lock().await.0.lines_read().filter(|_| job.stop.is_cancelled());
     // A pipe may have no end, so that a signal is the normal way to finish.
-    let is_file = options.input.as_ref().is_some_and(|path| path.is_file());
+    let is_file = job.options.input.as_ref().is_some_and(|path| path.is_file());
     if let Some((read, false)) = stopped_at.filter(|_| is_file) {
         let text =
             format!("stopped after {read} messages were read: the rest of the input is not sent");
@@ -295,10 +279,10 @@ impl Job {
     async fn take(&self) -> io::Result<(Vec<Message>, u64)> {
         let (source, taken) = &mut *self.source.lock().await;
         let before = *taken;
-        let messages = match self.how {
-            How::Batch(messages) => source.next(messages).await?,
-            How::InOrder => source.next_ready(self.due(before)).await?,
-            _ => source.next(1).await?,
+        let messages = match self.options.batch {
+            Some(messages) => source.next(messages.into()).await?,
+            None if self.options.order_key.is_some() => source.next_ready(self.due(before)).await?,
+            None => source.next(1).await?,
         };
         *taken += messages.len() as u64;
         Ok((messages, before))
@@ -311,41 +295,36 @@ impl Job {
         u64::try_from(due).unwrap_or(u64::MAX).saturating_sub(taken).clamp(1, TOGETHER_MAX)
     }
 
-    async fn send(self: &Arc<Self>, messages: &[Message]) {
+    /// Sends a batch or one message. The caller counts an error that is returned.
+    async fn send(self: &Arc<Self>, messages: &[Message]) -> Result<(), SendError> {
         let begun = Instant::now();
-        let Self { how, producer, .. } = &**self;
-        match (how, messages) {
-            (How::Batch(_), _) => match producer.send_batch(messages).await {
-                Ok(sent) => self.tally.lock().sent(&sent, begun.elapsed()),
-                Err(error) => self.tally.lock().failed(&error, messages.len() as u64),
-            },
-            (How::Sync, [message]) => {
-                let outcome = producer.send(message).await;
-                self.tally.lock().count(&outcome, begun.elapsed());
-            }
-            (How::Async, [message]) => match producer.send_async(message).await {
-                Ok(pending) => {
-                    let job = Arc::clone(self);
-                    self.pending.spawn(async move {
-                        let outcome = pending.await;
-                        job.tally.lock().count(&outcome, begun.elapsed());
-                    });
-                }
-                Err(error) => self.tally.lock().failed(&error, 1),
-            },
-            (How::OneWay, [message]) => match producer.send_oneway(message).await {
-                Ok(()) => self.tally.lock().handed_over(),
-                Err(error) => self.tally.lock().failed(&error, 1),
-            },
-            _ => unreachable!("one message at a time, but for batches"),
+        if self.options.batch.is_some() {
+            let sent = self.producer.send_batch(messages).await?;
+            self.tally.lock().sent(&sent, begun.elapsed());
+        } else if self.options.oneway {
+            self.producer.send_oneway(&messages[0]).await?;
+            self.tally.lock().handed_over();
+        } else if self.options.asynchronous {
+            let pending = self.producer.send_async(&messages[0]).await?;
+            let job = Arc::clone(self);
+            self.pending.spawn(async move {
+                let outcome = pending.await;
+                job.tally.lock().count(&outcome, begun.elapsed());
+            });
+        } else {
+            let sent = self.producer.send(&messages[0]).await?;
+            self.tally.lock().sent(std::slice::from_ref(&sent), begun.elapsed());
         }
-        self.progress.inc(messages.len() as u64);
+        Ok(())
     }
 }
 
 async fn work(job: Arc<Job>) -> io::Result<()> {
     while let Some(messages) = job.next().await? {
-        job.send(&messages).await;
+        if let Err(error) = job.send(&messages).await {
+            job.tally.lock().failed(&error, messages.len() as u64);
+        }
+        job.progress.inc(messages.len() as u64);
     }
     Ok(())
 }
@@ -354,9 +333,9 @@ async fn work_in_order(job: Arc<Job>, config: ProducerConfig) -> io::Result<()> 
     let compressed_from = config.compression.map_or(usize::MAX, |how| how.from_bytes);
     let mut sender = OrderedSender::new(job.producer.clone(), config);
     while let Some(messages) = job.next().await? {
-        let requests = match job.how {
-            How::Batch(_) => vec![&*messages],
-            _ => together(&messages, compressed_from),
+        let requests = match job.options.batch {
+            Some(_) => vec![&*messages],
+            None => together(&messages, compressed_from),
         };
         for request in requests {
             let begun = Instant::now();
