@@ -1,6 +1,7 @@
 //! Durations and times as they are shown; ranges, addresses and peers as they are written.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::str::FromStr;
 use std::time::Duration;
 
@@ -43,24 +44,13 @@ pub(crate) fn utc_time(since_1970_ms: i64) -> String {
 }
 
 /// `MIN..MAX`, such as `150ms..250ms`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct DurationRange {
-    pub(crate) min: Duration,
-    /// Above `min`.
-    pub(crate) max: Duration,
-}
-
-impl FromStr for DurationRange {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        let (min, max) = text.split_once("..").ok_or("expected MIN..MAX, such as 150ms..250ms")?;
-        let (min, max) = (parse_duration(min)?, parse_duration(max)?);
-        if min.is_zero() || max <= min {
-            return Err("expected MIN..MAX with MIN above 0 and MAX above MIN".to_owned());
-        }
-        Ok(DurationRange { min, max })
+pub(crate) fn parse_duration_range(text: &str) -> Result<Range<Duration>, String> {
+    let (min, max) = text.split_once("..").ok_or("expected MIN..MAX, such as 150ms..250ms")?;
+    let (min, max) = (parse_duration(min)?, parse_duration(max)?);
+    if min.is_zero() || max <= min {
+        return Err("expected MIN..MAX with MIN above 0 and MAX above MIN".to_owned());
     }
+    Ok(min..max)
 }
 
 /// The port of a `host:port`.
@@ -164,10 +154,10 @@ mod tests {
 
     #[test]
     fn ranges_have_two_ends_in_order() {
-        let range: DurationRange = "150ms..0.25s".parse().expect("a range");
-        assert_eq!((range.min.as_millis(), range.max.as_millis()), (150, 250));
+        let range = parse_duration_range("150ms..0.25s").expect("a range");
+        assert_eq!((range.start.as_millis(), range.end.as_millis()), (150, 250));
         for text in ["150ms", "250ms..150ms", "0ms..10ms", "1s..1s", "..", "1..2", "1s...2s"] {
-            assert!(text.parse::<DurationRange>().is_err(), "{text:?} must be refused");
+            assert!(parse_duration_range(text).is_err(), "{text:?} must be refused");
         }
     }
 

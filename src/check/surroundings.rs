@@ -68,7 +68,7 @@ async fn of_replica(options: &namesrv::NamesrvArgs, found: &mut Verdict) {
         ));
     }
     // Brokers renew four times in a ttl. A longest election is twice the upper end.
-    let election = 2 * options.election_timeout.max;
+    let election = 2 * options.election_timeout.end;
     if options.timings.lease_ttl / 4 < election {
         found.warnings.push(format!(
             "lease-ttl: {} is short beside an election, which may take {}: brokers that renew in \

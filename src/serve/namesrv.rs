@@ -1,6 +1,7 @@
 //! One replica of the name service: disk → log → name service → HTTP and RocketMQ's protocol, and
 //! back down again.
 
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,7 +26,7 @@ use super::readiness::tell_when_ready;
 use super::replica_config::{SecurityOptions, node_config, raft_config};
 use super::{ServiceProcess, certificates, open_files, panicked};
 use crate::failure::{Failure, OK};
-use crate::units::{DurationRange, PeerEntry, host_of, is_loopback};
+use crate::units::{PeerEntry, host_of, is_loopback, parse_duration_range};
 use crate::{pid_file, stop};
 
 /// The log and its snapshots, in the data directory.
@@ -89,8 +90,9 @@ pub(crate) struct NamesrvArgs {
     #[command(flatten)]
     pub(crate) timings: Timings,
     /// A follower that hears nothing for MAX and a random time of MIN..MAX more stands for election
-    #[arg(long, value_name = "MIN..MAX", default_value = default_election_timeout())]
-    pub(crate) election_timeout: DurationRange,
+    #[arg(long, value_name = "MIN..MAX", value_parser = parse_duration_range,
+          default_value = format!("{DEFAULT_ELECTION_TIMEOUT:?}"))]
+    pub(crate) election_timeout: Range<Duration>,
     /// How often the leader sends heartbeats to its followers; at most half of the election MIN
     #[arg(long, value_name = "DURATION", default_value = "50ms", value_parser = parse_duration)]
     pub(crate) heartbeat_interval: Duration,
@@ -124,11 +126,6 @@ pub(crate) struct NamesrvArgs {
     pub(crate) journal: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) process: ServiceProcess,
-}
-
-fn default_election_timeout() -> String {
-    let range = DEFAULT_ELECTION_TIMEOUT;
-    format!("{}ms..{}ms", range.start.as_millis(), range.end.as_millis())
 }
 
 /// Runs a replica until it is asked to stop, or cannot go on.

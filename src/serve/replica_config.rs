@@ -122,8 +122,8 @@ pub(super) fn raft_config(options: &NamesrvArgs) -> Result<RaftConfig, String> {
         http_advertise,
         remoting_advertise,
         join: options.join,
-        election_timeout_min: options.election_timeout.min,
-        election_timeout_max: options.election_timeout.max,
+        election_timeout_min: options.election_timeout.start,
+        election_timeout_max: options.election_timeout.end,
         heartbeat_interval: options.heartbeat_interval,
         snapshot_every_entries: options.snapshot_every,
         log_keep_entries: options.log_keep,
@@ -144,7 +144,7 @@ pub(super) fn node_config(
     remoting_advertise: &str,
 ) -> NodeConfig {
     let mut timings = options.timings;
-    timings.election_timeout_max = options.election_timeout.max;
+    timings.election_timeout_max = options.election_timeout.end;
     let advertise = Some(remoting_advertise.to_owned());
     let secrets_key_file = security.secrets_key_file.clone();
     NodeConfig {
