@@ -43,7 +43,7 @@ async fn on_replica(cluster: &Cluster, id: u64, words: &str) -> Ended {
 }
 
 /// Starts the others empty, restores a backup at this replica, and starts it, too. Returns what the command says.
-pub(crate) async fn restore(cluster: &Cluster, id: u64, file: &Path) -> String {
+async fn restore(cluster: &Cluster, id: u64, file: &Path) -> String {
     cluster.others(id).into_iter().for_each(|other| cluster.launch(other));
     let words = format!("restore {} --wait-for-peers 30s", file.display());
     let said = on_replica(cluster, id, &words).await.ok();
@@ -51,8 +51,15 @@ pub(crate) async fn restore(cluster: &Cluster, id: u64, file: &Path) -> String {
     said
 }
 
+/// Kills all replicas, takes their disks away, and restores the cluster's file `backup`. Returns what the command says.
+pub(crate) async fn return_to_backup(cluster: &Cluster) -> String {
+    cluster.kill_all();
+    cluster.ids().into_iter().for_each(|id| drop(lose_disk(cluster, id)));
+    restore(cluster, 1, &cluster.path("backup")).await
+}
+
 /// Takes the disk of a replica that does not run away. Returns where it is now.
-pub(crate) fn lose_disk(cluster: &Cluster, id: u64) -> PathBuf {
+fn lose_disk(cluster: &Cluster, id: u64) -> PathBuf {
     let lost = cluster.path(&format!("lost-{id}"));
     fs::rename(cluster.data_dir(id), &lost).expect("moved");
     // The journal of another history would disagree.

@@ -100,8 +100,7 @@ async fn handlers_run_side_by_side_up_to_the_limit_and_a_stop_waits_for_them() {
 #[tokio::test]
 async fn tls_works_with_a_token_and_with_a_signing_key() {
     let certificates = Certificates::create().await;
-    let mut cluster = Cluster::start(settings().certified(&certificates)).await;
-    cluster.command(1, "finish-upgrade").await.expect("credentials need it");
+    let mut cluster = Cluster::upgraded(settings().certified(&certificates)).await;
     let urls = cluster.namesrv().replace("http:", "https:");
     let dir = certificates.issue("broker a").await.display().to_string();
     let options = [("tls-dir", &*dir), ("listen-tls", "tls"), ("namesrv", &*urls)];

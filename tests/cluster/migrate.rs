@@ -167,13 +167,12 @@ async fn wrong_addresses_are_named() {
 async fn both_sides_may_speak_tls_alone_and_ours_may_refuse_strangers() {
     let certificates = Certificates::create().await;
     let settings = settings().certified(&certificates).option("remoting-tls", "tls");
-    let mut cluster = Cluster::start(Settings { replicas: 1, ..settings }).await;
+    let mut cluster = Cluster::upgraded(Settings { replicas: 1, ..settings }).await;
     let tls = format!("--tls-dir {} --remoting-tls tls", certificates.dir("replica 1").display());
     let old = Old::start(&mut cluster, "old", &tls).await;
     for client in [&old.client, &cluster.client_with(patient())] {
         register(client, "a", &["orders"], (1, 1)).await.unwrap();
     }
-    cluster.command(1, "finish-upgrade").await.unwrap();
     let key = cluster.mint("tools.yml", "add reader --role reader --mint signing-key").await;
     cluster.access("mode enforced --anonymous-reads off --force").await.ok();
 

@@ -8,7 +8,7 @@ use signpost_client::{ReadMode, TopicChange, WatchOptions};
 use signpost_raft::store::journal::read_journal;
 use signpost_testkit::wait::until;
 
-use super::{PATIENT, busy, lose_disk, on_replica, restore, save, values};
+use super::{PATIENT, busy, lose_disk, on_replica, restore, return_to_backup, save, values};
 use crate::support::brokers::{keep_as, register, registration, status};
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::load::Load;
@@ -78,8 +78,7 @@ async fn brokers_and_clients_of_the_former_cluster_bring_back_what_the_backup_la
         keeper.change_topics(TopicChange { topics, data_version: None });
         status(&keeper, "it has told the topic", |status| status.settled).await;
     };
-    let file = cluster.path("backup");
-    save(&cluster, 1, &file).await;
+    save(&cluster, 1, &cluster.path("backup")).await;
     cluster.signpost("topic create orders --brokers broker-a").await.ok();
     cluster.produce_once("orders --count 3").await;
     add_topic("after-the-backup").await;
@@ -90,9 +89,7 @@ async fn brokers_and_clients_of_the_former_cluster_bring_back_what_the_backup_la
     }
     until("a read", || shared.topics(ReadMode::Local)).await;
 
-    cluster.kill_all();
-    cluster.ids().into_iter().for_each(|id| drop(lose_disk(&cluster, id)));
-    restore(&cluster, 1, &file).await;
+    return_to_backup(&cluster).await;
 
     until("a read below the former index", || shared.topics(ReadMode::Local)).await;
     assert_eq!(shared.history().borrow().generation, 1);
@@ -115,17 +112,13 @@ async fn a_deletion_that_was_pending_in_the_backup_destroys_no_later_messages() 
     cluster.signpost("topic create orders").await.ok();
     broker.kill();
     cluster.signpost("topic delete orders").await.says(&["not yet on broker-a"]);
-    let file = cluster.path("backup");
-    save(&cluster, 1, &file).await;
+    save(&cluster, 1, &cluster.path("backup")).await;
     let mut broker = cluster.registered_broker("broker-a").await;
     let pending = format!("/v1/kv/{PENDING_TOPICS}/orders");
     cluster.answers(1, &pending, 404).await;
     cluster.produce_once("orders --count 3").await;
     broker.kill();
-    cluster.kill(1);
-    lose_disk(&cluster, 1);
-
-    let said = restore(&cluster, 1, &file).await;
+    let said = return_to_backup(&cluster).await;
     assert!(said.contains("last change of topic \"orders\""), "{said}");
     assert_eq!(cluster.get(1, &pending).await.status, 404);
     let _broker = cluster.registered_broker("broker-a").await;

@@ -3,7 +3,7 @@
 use signpost_client::types::GroupEntry;
 
 use super::{client, pair_under, serves};
-use crate::backup::{busy, lose_disk, restore, save};
+use crate::backup::{busy, return_to_backup, save};
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::group::{Member, NAME, TOPIC, insist, led_by, send};
 use crate::support::patient::{STEP_WITHIN, until};
@@ -14,12 +14,6 @@ async fn saved_pair() -> (Cluster, Member, Member) {
     let (cluster, master, slave) = pair_under(busy(Settings::calm()), "--lease-ttl 15s").await;
     save(&cluster, 1, &cluster.path("backup")).await;
     (cluster, master, slave)
-}
-
-async fn return_to_backup(cluster: &Cluster) {
-    cluster.ids().into_iter().for_each(|id| cluster.kill(id));
-    cluster.ids().into_iter().for_each(|id| drop(lose_disk(cluster, id)));
-    restore(cluster, 1, &cluster.path("backup")).await;
 }
 
 #[tokio::test]
