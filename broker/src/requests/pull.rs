@@ -39,6 +39,8 @@ struct Pull {
     limits: Limits,
     subscription: Arc<Subscription>,
     hold: Option<Duration>,
+    /// The consumer says that it has finished all messages before `from`.
+    has_finished: bool,
     /// The group's offset was reset. The consumer learns of it by this answer.
     is_reset: bool,
     /// The slave that the group wants for consumers that are far behind.
@@ -95,6 +97,8 @@ impl Service {
             limits: Limits { messages, bytes },
             subscription: Arc::new(subscription),
             hold: hold.map(|hold| hold.min(HOLD_MAX)),
+            // A pull that does not wait may be a peek, while the consumer is at another offset.
+            has_finished: hold.is_some() && header.commit_offset == header.queue_offset,
             is_reset: false,
             wished_slave: group.which_broker_when_consume_slowly,
             next_server: MASTER_ID,
@@ -184,7 +188,8 @@ impl Service {
         } else {
             self.offsets.take_reset(&pull.group, &pull.topic, pull.queue_id)
         };
-        if let Some(next_offset) = reset.filter(|offset| *offset != pull.from) {
+        // A reset pauses a 4.9 consumer for up to half a minute. So it is not told if its pull shows that nothing changes.
+        if let Some(next_offset) = reset.filter(|to| *to != pull.from || !pull.has_finished) {
             (pull.is_reset, pull.next_server) = (true, MASTER_ID);
             let bounds = self.reader.bounds(&pull.topic, pull.queue_id);
             return Ok(Batch::empty(bounds, next_offset, Status::TooSmall));

@@ -90,6 +90,8 @@ async fn a_start_lowers_offsets_and_resets_to_the_end_of_their_queue() {
     let stage = stage.crash().await;
     let consumer = stage.consumer(&["T"]).await;
     assert_eq!(consumer.progress("T", "0").await, "1");
+    let told = consumer.pull("T", 0, 1).await;
+    assert_eq!((&*told.remark, told.next), ("OFFSET_RESET", 1));
     assert_eq!(consumer.pull("T", 0, 1).await.bodies(), ["new"]);
 }
 

@@ -1,5 +1,6 @@
 //! What stock clients and their operators do every day, besides sending and pulling.
 
+use signpost_remoting::pull::sys_flag;
 use signpost_remoting::response;
 use signpost_testkit::assert_contains;
 
@@ -48,8 +49,16 @@ async fn a_group_goes_on_from_where_it_is_set_whether_it_is_there_or_not() {
     assert_eq!(clone("g").await.code, 0);
     let theirs = [("consumerGroup", "h"), ("topic", "T"), ("queueId", "1")];
     assert_eq!(consumer.call(14, &theirs).await.ext.get("offset"), Some("1"));
-    // Who begins there anyway is not sent there first.
-    assert_eq!(consumer.pull("T", 1, 1).await.bodies(), ["1", "2"]);
+
+    // A pull from the new offset is told too, unless it comes from a consumer that has nothing unfinished.
+    let (mut pull, moved) = (consumer.pull_header("T", 1, 1), response::PULL_OFFSET_MOVED);
+    let reports = sys_flag::SUSPEND | sys_flag::COMMIT_OFFSET;
+    for (flags, progress, code) in [(reports, 0, moved), (0, 1, moved), (reports, 1, 0)] {
+        assert_eq!(reset(&[("queueId", "1"), ("offset", "1")]).await.code, 0);
+        (pull.sys_flag, pull.commit_offset, pull.suspend_timeout_ms) = (flags, progress, 1_000);
+        assert_eq!(consumer.pull_as(&pull).await.code, code, "{pull:?}");
+        assert_eq!(consumer.progress("T", "1").await, "1");
+    }
 }
 
 #[tokio::test]
