@@ -101,6 +101,19 @@ async fn retention_waits_for_messages_that_became_due_while_the_broker_was_stopp
     .await;
 }
 
+#[tokio::test]
+async fn a_delayed_message_that_fits_no_segment_waits_for_larger_ones() {
+    let stage =
+        Stage::start(&["--delay-levels=1h,1h", "--message-size-max=256KiB", "--segment-size=1MiB"])
+            .await;
+    stage.producer().store_delayed("T", 0, "1", &"x".repeat(200_000)).await;
+    stage.producer().store_delayed("T", 0, "2", "another level").await;
+    let stage = stage.restart(&["--delay-levels=1ms"]).await;
+    assert_eq!(stage.consumer(&["T"]).await.first("T", 0, 0).await.body, "another level");
+    let stage = stage.restart(&["--delay-levels=1ms", "--segment-size=1MiB"]).await;
+    assert_eq!(stage.consumer(&["T"]).await.first("T", 0, 1).await.body.len(), 200_000);
+}
+
 async fn send_back(consumer: &Peer, message: &StoredMessage, more: &[(&str, &str)]) {
     let offset = message.physical_offset.to_string();
     let fields = [
