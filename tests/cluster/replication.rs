@@ -19,10 +19,11 @@ use signpost_testkit::requests::command;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, sleep};
 
-use crate::support::calls::{ask, client, done, messages, refusal, update_topic};
+use crate::support::calls::{ask, client, done, fetch, messages, refusal, update_topic};
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::group::{Member, NAME, TOPIC, equal_logs, insist, led_by, send};
 use crate::support::patient::{STEP_WITHIN, until, until_seen};
+use crate::support::proxy::Proxy;
 use crate::support::security::Certificates;
 
 /// A cluster with a master and a slave that is in sync, both with these options.
@@ -219,6 +220,32 @@ async fn an_asynchronous_master_waits_for_no_slave_and_the_others_follow_its_suc
     second.start(options);
     insist(&client, third.address, send(TOPIC, "", "two")).await;
     serves(&client, second.address, TOPIC, &["one", "two"]).await;
+}
+
+#[tokio::test]
+async fn a_new_master_delivers_a_delayed_message_whose_delivered_copy_it_lacks() {
+    let (mut cluster, client) = (Cluster::upgraded(Settings::calm()).await, client());
+    let [mut master, mut slave] = [(); 2].map(|()| Member::prepare(&mut cluster));
+    let (link, options) = (Proxy::start(&[master.ha]).await, "--replicate async --delay-levels 3s");
+    master.start(&format!("{options} --ha-advertise {}", link.address));
+    led_by(&cluster, master.address, 1).await;
+    slave.start(options);
+    led_by(&cluster, master.address, 2).await;
+    once(&client, master.address, send(TOPIC, "DELAY\u{1}1\u{2}", "delayed")).await;
+    until_seen("the slave has it", async || slave.stored(), |all| !all.is_empty()).await;
+    link.cut();
+    let progress = || fetch(&client, master.address, request::GET_ALL_DELAY_OFFSET);
+    until_seen("it is delivered", progress, |table| table["offsetTable"]["1"] == 1).await;
+    // The tables do not pass the cut link. The slave copies them twice more.
+    for offset in ["0", "1"] {
+        let fields =
+            [("consumerGroup", "g"), ("topic", TOPIC), ("queueId", "0"), ("commitOffset", offset)];
+        insist(&client, master.address, command(request::UPDATE_CONSUMER_OFFSET, &fields)).await;
+        let ask = || done(&client, slave.address, command(request::QUERY_CONSUMER_OFFSET, &fields));
+        until_seen("a copy", ask, |seen| seen.ext.get("offset") == Some(offset)).await;
+    }
+    master.kill();
+    serves(&client, slave.address, TOPIC, &["delayed"]).await;
 }
 
 #[tokio::test]

@@ -14,6 +14,7 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use signpost_remoting::body::group::AllGroups;
+use signpost_remoting::body::replication::BrokerEpochs;
 use signpost_remoting::body::{SubscriptionGroup, json};
 use signpost_remoting::{RemotingCommand, request, response};
 use tokio::sync::Mutex;
@@ -145,7 +146,7 @@ impl<'a> MasterTables<'a> {
             // The offsets of a deleted topic must not come back after a crash: they would skip messages of the next one.
             service.offsets.flushed().await
         };
-        match copied.await {
+        match copied.await.and(this.copy_first_progress().await) {
             Ok(()) => *this.as_of.lock().await = master_end,
             Err(refused) => warn_not_copied(address, &refused),
         }
@@ -154,6 +155,21 @@ impl<'a> MasterTables<'a> {
 
     /// Keeps them up to date, for ever.
     pub(super) async fn follow(&self) {
+        tokio::join!(self.follow_tables(), self.follow_progress());
+    }
+
+    async fn follow_progress(&self) {
+        let mut has_warned = false;
+        loop {
+            if let (Err(refused), ()) = tokio::join!(self.copy_progress(), sleep(COPY_EVERY))
+                && !std::mem::replace(&mut has_warned, true)
+            {
+                warn_not_copied(self.address, &refused);
+            }
+        }
+    }
+
+    async fn follow_tables(&self) {
         let (mut took, mut has_warned) = (Duration::ZERO, false);
         for round in 1_u32.. {
             sleep(COPY_EVERY.max(took * 10).min(ASK_TIMEOUT * 3)).await;
@@ -174,10 +190,10 @@ impl<'a> MasterTables<'a> {
     /// Warns if the master acknowledges sends by another rule than this member will after a failover. Returns whether the
     /// master has answered.
     pub(super) async fn compare_modes(&self) -> bool {
-        let Ok(settings) = self.body_of(request::GET_BROKER_CONFIG).await else { return false };
+        let Some(is_master_sync) = self.is_master_sync().await else { return false };
         let is_sync = self.service.config.waits_for_slaves();
-        let differing = format!("allAckInSyncStateSet={}", !is_sync);
-        if String::from_utf8_lossy(&settings).lines().any(|line| line == differing) {
+        if is_sync != is_master_sync {
+            let differing = format!("allAckInSyncStateSet={is_master_sync}");
             let (own, other) = if is_sync { ("sync", "async") } else { ("async", "sync") };
             tracing::warn!(
                 master = self.address,
@@ -186,6 +202,13 @@ impl<'a> MasterTables<'a> {
             );
         }
         true
+    }
+
+    /// Whether the master waits for its whole in-sync set. `None` means that it has not told.
+    async fn is_master_sync(&self) -> Option<bool> {
+        let settings = self.body_of(request::GET_BROKER_CONFIG).await.ok()?;
+        let value = |line: &str| line.strip_prefix("allAckInSyncStateSet=")?.parse().ok();
+        String::from_utf8_lossy(&settings).lines().find_map(value)
     }
 
     async fn ask<T: DeserializeOwned>(&self, code: i32) -> Result<T, Refused> {
@@ -223,8 +246,31 @@ impl<'a> MasterTables<'a> {
     async fn copy_offsets(&self) -> Result<(), Refused> {
         let asked_at = self.service.offsets.generation();
         self.service.offsets.replace(self.ask(request::GET_ALL_CONSUMER_OFFSET).await?, asked_at);
+        Ok(())
+    }
+
+    /// Copies the progress of delayed messages before any of the log. The slave of a synchronous master is in sync only
+    /// when it has the delivered copies. Any other slave may be elected without them, so it only lowers its progress.
+    async fn copy_first_progress(&self) -> Result<(), Refused> {
+        let mut progress: DeliveryProgress = self.ask(request::GET_ALL_DELAY_OFFSET).await?;
+        if self.is_master_sync().await != Some(true) {
+            let own = self.service.schedule.progress().unwrap_or_default().offset_table;
+            for (level, next) in &mut progress.offset_table {
+                *next = own.get(level).copied().unwrap_or(0).min(*next);
+            }
+        }
+        self.service.write_progress(&progress).await;
+        Ok(())
+    }
+
+    /// Copies the progress of delayed messages once this member's log has their delivered copies. Otherwise it would
+    /// skip those messages after a failover.
+    async fn copy_progress(&self) -> Result<(), Refused> {
         let progress: DeliveryProgress = self.ask(request::GET_ALL_DELAY_OFFSET).await?;
         if self.service.schedule.progress().ok().as_ref() != Some(&progress) {
+            let BrokerEpochs { max_offset, .. } = self.ask(request::GET_BROKER_EPOCH_CACHE).await?;
+            // The reader keeps the sender alive, so this cannot fail.
+            let _ = self.service.reader.writes().wait_for(|end| *end >= max_offset).await;
             self.service.write_progress(&progress).await;
         }
         Ok(())

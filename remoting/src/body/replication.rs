@@ -1,7 +1,7 @@
 //! What operators ask a broker about its copies: [`HaStatus`] (907) and [`BrokerEpochs`] (1007).
 //! Source: RocketMQ `HARuntimeInfo`, `EpochEntryCache`.
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 /// RocketMQ's `HARuntimeInfo`: what `mqadmin haStatus` prints.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
@@ -57,7 +57,7 @@ pub struct MasterConnection {
 }
 
 /// RocketMQ's `EpochEntryCache`: what `mqadmin getBrokerEpoch` prints.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct BrokerEpochs {
     /// The broker's cluster.
@@ -73,7 +73,7 @@ pub struct BrokerEpochs {
 }
 
 /// The part of a log that one master has written.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct EpochRange {
     /// The master epoch.
