@@ -96,6 +96,7 @@ impl PublishedTables {
 }
 
 /// A callback for each publication of the tables. It gets the changes since the previous one, and the new view.
+/// A replica's callback is in `service/background.rs`.
 pub(crate) type ChangeSink = Box<dyn Fn(&Changes, &View) + Send + Sync>;
 
 /// The replicated route tables.

@@ -44,13 +44,8 @@ impl Assembly {
             let expected = format!("a file made by `signpost certs`, but {why}");
             ServiceError::invalid("secrets-key-file", expected)
         })?;
-        let observer: Arc<OnceLock<Weak<NameService>>> = Arc::default();
-        let to_tell = Arc::clone(&observer);
-        let machine = RouteMachine::new(Box::new(move |changes, view| {
-            if let Some(service) = to_tell.get().and_then(Weak::upgrade) {
-                service.observe(changes, view);
-            }
-        }));
+        let observer = Arc::default();
+        let machine = RouteMachine::new(NameService::change_sink(Arc::clone(&observer)));
         let published = machine.published();
         Ok((Self { config, secrets_key, published, observer }, machine))
     }

@@ -1,16 +1,16 @@
 //! What a replica does besides answering calls: it runs background tasks, and reacts to each change of the tables.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock, Weak};
 
 use signpost_raft::machine::{NodeId, Term};
 use tokio::time::{Instant, timeout_at};
 
 use super::NameService;
 use crate::log::{Role, Status};
-use crate::machine::View;
+use crate::machine::ChangeSink;
 use crate::routes::command::ExpiryCause;
-use crate::routes::{Changes, RegistrationChange, RegistrationEvent};
+use crate::routes::{RegistrationChange, RegistrationEvent};
 
 fn leadership(status: &Status) -> (Term, Role, Option<NodeId>) {
     (status.term, status.role, status.leader)
@@ -84,17 +84,21 @@ impl NameService {
         }
     }
 
-    /// New tables were published. The log calls this between two applies, so it must be quick.
-    pub(crate) fn observe(&self, changes: &Changes, view: &View) {
-        self.access.refresh();
-        // The lessor is told first, so that a registration has its lease before waiting reads are woken.
-        self.lessor.observe(changes, &view.tables);
-        self.reads.observe(changes, view);
-        for change in &changes.registrations {
-            self.record(change);
-            // It is no error if nobody listens.
-            self.registrations.send(change.clone()).ok();
-        }
+    /// Returns the callback for newly published tables. It does nothing until `service` is set. The log calls it between
+    /// two applies, so it must be quick.
+    pub(crate) fn change_sink(service: Arc<OnceLock<Weak<Self>>>) -> ChangeSink {
+        Box::new(move |changes, view| {
+            let Some(service) = service.get().and_then(Weak::upgrade) else { return };
+            service.access.refresh();
+            // The lessor is told first, so that a registration has its lease before waiting reads are woken.
+            service.lessor.observe(changes, &view.tables);
+            service.reads.observe(changes, view);
+            for change in &changes.registrations {
+                service.record(change);
+                // It is no error if nobody listens.
+                service.registrations.send(change.clone()).ok();
+            }
+        })
     }
 
     /// Counts a registration that has begun or ended, and logs it.
