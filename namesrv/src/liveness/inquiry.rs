@@ -67,7 +67,8 @@ impl NameService {
         match round {
             Ok(round) if round.leader == self.config.node_id => {
                 self.liveness.disconnected.lock().set_term(round.term);
-                let suspects = self.gather(self.suspects(&brokers)).await;
+                let mut suspects = self.suspects(&brokers);
+                self.gather(suspects.iter_mut().collect()).await;
                 self.conclude(&round, &brokers, suspects);
             }
             _ => {
@@ -140,7 +141,7 @@ impl NameService {
     }
 
     /// Asks every member what it knows, and dials the brokers.
-    async fn gather(&self, mut suspects: Vec<Suspect>) -> Vec<Suspect> {
+    async fn gather(&self, mut suspects: Vec<&mut Suspect>) {
         let deadline = Instant::now() + ANSWER_TIMEOUT;
         let status = self.log.status();
         let keys: Vec<BrokerKey> = suspects.iter().map(|of| of.key.clone()).collect();
@@ -163,12 +164,11 @@ impl NameService {
         take_in(&mut suspects, here, probed);
 
         // If the broker listens, or its host is silent, the others can find nothing that changes this.
-        let in_doubt = |of: &Suspect| matches!(of.dialled(here), None | Some(Dialled::Refused));
-        let (mut doubtful, clear): (Vec<_>, Vec<_>) = suspects.into_iter().partition(in_doubt);
-        if doubtful.is_empty() {
-            return clear;
+        suspects.retain(|of| matches!(of.dialled(here), None | Some(Dialled::Refused)));
+        if suspects.is_empty() {
+            return;
         }
-        let questions: Vec<Probe> = doubtful.iter().map(Suspect::probe).collect();
+        let questions: Vec<Probe> = suspects.iter().map(|of| of.probe()).collect();
         let deadline = Instant::now() + ANSWER_TIMEOUT;
         let asked = can_dial.iter().map(|member| async {
             let probed = self.ask_to_probe(*member, &questions, deadline).await;
@@ -176,24 +176,21 @@ impl NameService {
         });
         for (member, probed) in join_all(asked).await {
             match probed {
-                Some(probed) => take_in(&mut doubtful, member, probed),
+                Some(probed) => take_in(&mut suspects, member, probed),
                 // A replica that was asked to dial and did not answer counts as `Unanswered`.
-                None => doubtful.iter_mut().for_each(|suspect| {
+                None => suspects.iter_mut().for_each(|suspect| {
                     suspect.observation(member).address = Some(Dialled::Unanswered);
                 }),
             }
         }
         // If another replica was allowed to dial a broker, this replica may dial the same host.
-        let (mut allowed_by_others, rest): (Vec<Suspect>, Vec<Suspect>) = doubtful
-            .into_iter()
-            .partition(|suspect| suspect.dialled(here).is_none() && suspect.dialled_host.is_some());
-        let probed = self.probe_here(&allowed_by_others).await;
-        take_in(&mut allowed_by_others, here, probed);
-        clear.into_iter().chain(allowed_by_others).chain(rest).collect()
+        suspects.retain(|of| of.dialled(here).is_none() && of.dialled_host.is_some());
+        let probed = self.probe_here(&suspects).await;
+        take_in(&mut suspects, here, probed);
     }
 
-    async fn probe_here(&self, suspects: &[Suspect]) -> Findings {
-        let probes: Vec<Probe> = suspects.iter().map(Suspect::probe).collect();
+    async fn probe_here(&self, suspects: &[&mut Suspect]) -> Findings {
+        let probes: Vec<Probe> = suspects.iter().map(|of| of.probe()).collect();
         (self.probe(&probes).await, Instant::now())
     }
 
@@ -222,7 +219,7 @@ impl NameService {
 }
 
 /// Takes in what one replica has found out, in the order of the suspects.
-fn take_in(suspects: &mut [Suspect], replica: NodeId, (probed, answered): Findings) {
+fn take_in(suspects: &mut [&mut Suspect], replica: NodeId, (probed, answered): Findings) {
     for (suspect, probed) in suspects.iter_mut().zip(probed) {
         let (host, address) = probed.dialled.unzip();
         suspect.dialled_host = suspect.dialled_host.or(host);
