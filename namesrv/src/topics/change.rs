@@ -146,11 +146,11 @@ impl LockedTopic<'_> {
         }
         self.require_same_term()?;
         let asks = |name: &BrokerName| matches!(reaches[name], Reach::Asks(_));
-        let (asking, called): (Todos, Todos) =
+        let (asking, mut called): (Todos, Todos) =
             former.clone().into_iter().partition(|(name, _)| asks(name));
         // A broker that has not deleted it after this wait was registered by hand.
         join_all(asking.keys().map(|name| self.await_deletion(name))).await;
-        let (_, missing) = self.tell_brokers(called, reaches).await;
+        let missing = self.tell_brokers(&mut called, reaches).await;
         self.left.retain(|name, _| !former.contains_key(name) || missing.contains_key(name));
         self.remember().await?;
         Ok(missing)
@@ -198,13 +198,12 @@ impl LockedTopic<'_> {
     async fn finish(
         mut self,
         Written { index, changed }: Written,
-        todos: Todos,
+        mut todos: Todos,
         reaches: &Reaches,
         mut missing: Reasons,
     ) -> TopicChanged {
-        let (left, reasons) = self.tell_brokers(todos, reaches).await;
-        left.into_iter().for_each(|(name, todo)| self.set_left(&name, todo));
-        missing.extend(reasons);
+        missing.extend(self.tell_brokers(&mut todos, reaches).await);
+        todos.into_iter().for_each(|(name, todo)| self.set_left(&name, todo));
         if let Err(error) = self.remember().await {
             tracing::warn!(topic = self.topic, %error, "cannot remember which brokers are still to be told");
             // This also concerns brokers that are away, and those that would be told of an older change again.
@@ -228,13 +227,12 @@ impl LockedTopic<'_> {
         names.into_iter().cloned().zip(reaches).collect()
     }
 
-    /// Has these brokers do what is left to do, all at once. Returns what is still left then, and why.
-    async fn tell_brokers(&self, mut todos: Todos, reaches: &Reaches) -> (Todos, Reasons) {
+    /// Has these brokers do what is left to do, all at once, and removes it from `todos`. Returns why something is left.
+    async fn tell_brokers(&self, todos: &mut Todos, reaches: &Reaches) -> Reasons {
         let telling = todos.iter_mut().map(|(name, todo)| async move {
             Some((name.clone(), self.tell_broker(name, todo, &reaches[name]).await.err()?))
         });
-        let reasons = join_all(telling).await.into_iter().flatten().collect();
-        (todos, reasons)
+        join_all(telling).await.into_iter().flatten().collect()
     }
 
     /// Waits until an embedded broker that cannot be called has asked what to do, and has deleted the topic.

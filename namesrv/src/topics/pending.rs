@@ -10,12 +10,7 @@ pub(crate) fn of_topic(tables: &RouteTables, topic: &str) -> Todos {
     tables.kv(PENDING_TOPICS, topic).map(|row| decode(topic, &row.value)).unwrap_or_default()
 }
 
-/// All topics with something left to do.
-pub(crate) fn all(tables: &RouteTables) -> impl Iterator<Item = (&str, Todos)> {
-    listed(tables, |_| true)
-}
-
-/// The same for the topics that `is_wanted` selects. The others are not read.
+/// The topics with something left to do that `is_wanted` selects. The others are not read.
 pub(crate) fn listed(
     tables: &RouteTables,
     is_wanted: impl Fn(&str) -> bool,
@@ -62,7 +57,8 @@ mod tests {
         tables.apply(2, put_kv(PENDING_TOPICS, "U", "rubbish"));
         assert!(is_any(&tables));
         assert_eq!(of_topic(&tables, "T"), todos);
-        assert_eq!(all(&tables).collect::<Vec<_>>(), [("T", todos), ("U", Todos::new())]);
+        let all: Vec<_> = listed(&tables, |_| true).collect();
+        assert_eq!(all, [("T", todos), ("U", Todos::new())]);
     }
 
     #[test]

@@ -74,26 +74,23 @@ impl NameService {
 
     async fn tell_pending(&self, retries: &mut BTreeMap<BrokerName, Retry>) {
         let now = Instant::now();
-        let mut due: BTreeMap<BrokerName, (bool, Vec<Topic>)> = BTreeMap::new();
+        let mut due: BTreeMap<BrokerName, Vec<Topic>> = BTreeMap::new();
         {
             let tables = &self.published.load().tables;
-            for (topic, todos) in pending::all(tables) {
-                for name in todos.into_keys() {
-                    let is_due = retries.get(&name).is_none_or(|retry| retry.at <= now);
-                    let Some(master) = tables.live_master(&name).filter(|_| is_due) else {
-                        continue;
-                    };
-                    let patience = is_known_within(master.lease_ttl_ms);
-                    let is_known = retries.get(&name).is_some_and(|of| of.since + patience <= now);
-                    due.entry(name).or_insert((is_known, Vec::new())).1.push(topic.to_owned());
+            for (topic, todos) in pending::listed(tables, |_| true) {
+                for name in todos.into_keys().filter(|name| tables.live_master(name).is_some()) {
+                    if retries.get(&name).is_none_or(|retry| retry.at <= now) {
+                        due.entry(name).or_default().push(topic.to_owned());
+                    }
                 }
             }
         }
         let before = &*retries;
-        let told = due.into_iter().map(|(name, (is_known, mut topics))| async move {
+        let told = due.into_iter().map(|(name, mut topics)| async move {
+            let tried_for = before.get(&name).map_or(Duration::ZERO, |of| now - of.since);
             topics.sort_by_key(|topic| before.get(&name).is_some_and(|of| *topic <= of.failed));
             for topic in topics {
-                if let Err(why) = self.tell_pending_topic(&topic, &name, is_known).await {
+                if let Err(why) = self.tell_pending_topic(&topic, &name, tried_for).await {
                     tracing::debug!(broker = %name, topic, why = why.to_string(), "a broker does not have a topic's change yet");
                     return (name, Some(topic));
                 }
@@ -112,28 +109,28 @@ impl NameService {
         }
     }
 
-    /// Tells one broker of one topic, if that is still to be done. `is_known`: whether it is known by now if the
-    /// broker may be called.
+    /// Tells one broker of one topic, if that is still to be done. Attempts at this broker have failed for `tried_for`.
     async fn tell_pending_topic(
         &self,
         topic: &Topic,
         name: &BrokerName,
-        is_known: bool,
+        tried_for: Duration,
     ) -> Result<(), Box<dyn Error + Send + Sync>> {
         let deadline = Instant::now() + DEADLINE;
         let mut locked = LockedTopic::lock(self, topic, deadline).await?;
         let Some(todo) = locked.left.remove(name) else { return Ok(()) };
         let view = self.published.load();
-        let master = view.tables.live_master(name).cloned();
+        let master = view.tables.live_master(name).cloned().ok_or("it has no master now")?;
         let reach = self.reach(&view.tables, name).await;
         drop(view);
         if let Reach::Asks(why) | Reach::Closed(why) = &reach {
+            let is_known = tried_for >= is_known_within(master.lease_ttl_ms);
             let is_over = if matches!(reach, Reach::Asks(_)) {
                 // If it has not obeyed by now, it was registered by hand, and its registration counts.
-                is_known || master.is_some_and(|of| has_obeyed(&of, topic, &todo))
+                is_known || has_obeyed(&master, topic, &todo)
             } else {
                 // Its registrations show whether somebody else has told it.
-                let lists = master.is_some_and(|of| of.content.get(topic).is_some());
+                let lists = master.content.get(topic).is_some();
                 let is_deleted = !lists && self.topics.is_unlisted(name, topic);
                 is_known && (todo.delete.is_none() || is_deleted)
             };
