@@ -47,8 +47,7 @@ impl Troubles {
     }
 
     /// This replica does not lead any more.
-    pub(super) fn end(&mut self, alarms: &Alarms) {
-        self.0.clear();
+    pub(super) fn end(self, alarms: &Alarms) {
         alarms.clear(GROUP_WITHOUT_MASTER);
         alarms.clear(GROUP_WITH_ONE_COPY);
     }

@@ -96,7 +96,6 @@ impl NameService {
 
     async fn watch_groups(self: &Arc<Self>) {
         let mut status = self.log.watch();
-        let mut troubles = Troubles::default();
         while status.wait_for(|status| status.role == Role::Leader).await.is_ok() {
             // A new leader may not have applied the last entries of the former one yet. By its tables, the slave with the
             // latest log might not be in sync.
@@ -107,8 +106,8 @@ impl NameService {
             // The role alone would not show that another replica has led during a pause.
             let still_leads =
                 |status: &Status| status.role == Role::Leader && status.term == round.term;
-            let (mut notices, mut pause) = (Notices::default(), FIRST_PAUSE);
-            let (mut last_inputs, mut calm_until) = (None, Instant::now());
+            let (mut notices, mut troubles) = (Notices::default(), Troubles::default());
+            let (mut last_inputs, mut calm_until, mut pause) = (None, Instant::now(), FIRST_PAUSE);
             while still_leads(&status.borrow()) {
                 let inputs =
                     Some((self.reads.applied(), self.controller.heartbeats.lock().revision));
