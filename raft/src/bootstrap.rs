@@ -86,25 +86,19 @@ pub(crate) fn check_config(config: &Config) -> Result<(), String> {
     ))
 }
 
-/// Decides what an empty replica does next. `me` is its entry in the membership, and `peers` are the replicas in
-/// `--peers` with their addresses.
-pub(crate) fn next_step(
-    my_id: NodeId,
-    me: &Peer,
-    peers: &BTreeMap<NodeId, String>,
-    results: &ProbeResults,
-    join: bool,
-) -> BootstrapStep {
+/// Decides what an empty replica does next. `me` is its entry in the membership.
+pub(crate) fn next_step(config: &Config, me: &Peer, results: &ProbeResults) -> BootstrapStep {
+    let my_id = config.node_id;
     let answers = || results.values().filter_map(|result| result.as_ref().ok());
     if let Some(member) = answers().find(|answer| !answer.members.is_empty()) {
-        return step_beside_cluster(my_id, me.disk_id, member, join);
+        return step_beside_cluster(config, me.disk_id, member);
     }
     if answers().any(|answer| answer.cluster.is_some()) {
         return BootstrapStep::Wait("a cluster is being bootstrapped".into());
     }
     let mut members = BTreeMap::from([(my_id, me.clone())]);
     let mut missing = Vec::new();
-    for (id, address) in peers.iter().filter(|(id, _)| **id != my_id) {
+    for (id, address) in config.peers.iter().filter(|(id, _)| **id != my_id) {
         match results.get(id) {
             None => missing.push(format!("replica {id} at {address} does not answer yet")),
             Some(Err(why)) => {
@@ -120,7 +114,7 @@ pub(crate) fn next_step(
             }
         }
     }
-    if join {
+    if config.join {
         missing.insert(0, "to be added to a cluster (signpost cluster add)".into());
     }
     if !missing.is_empty() {
@@ -134,12 +128,8 @@ pub(crate) fn next_step(
 }
 
 /// Decides what an empty replica does when `member` belongs to a cluster.
-fn step_beside_cluster(
-    my_id: NodeId,
-    my_disk: Uuid,
-    member: &ReplicaInfo,
-    join: bool,
-) -> BootstrapStep {
+fn step_beside_cluster(config: &Config, my_disk: Uuid, member: &ReplicaInfo) -> BootstrapStep {
+    let my_id = config.node_id;
     let cluster = member.cluster.unwrap_or_default();
     match member.members.iter().find(|member| member.id == my_id) {
         Some(owner) if owner.disk_id == my_disk => {
@@ -150,7 +140,7 @@ fn step_beside_cluster(
             owner: owner.clone(),
             members: member.members.clone(),
         }),
-        None if join => BootstrapStep::Wait(format!(
+        None if config.join => BootstrapStep::Wait(format!(
             "to be added to cluster {cluster} (signpost cluster add {my_id} <peer address>)"
         )),
         None => BootstrapStep::Refuse(format!(
@@ -174,7 +164,7 @@ mod tests {
 
     fn step_after(my_id: NodeId, results: &ProbeResults, join: bool) -> BootstrapStep {
         let peers = (1..=3).map(|id| (id, peer(id).peer)).collect();
-        next_step(my_id, &peer(my_id), &peers, results, join)
+        next_step(&Config { peers, join, ..Config::for_tests(my_id, "c") }, &peer(my_id), results)
     }
 
     fn peer(id: NodeId) -> Peer {
@@ -204,8 +194,8 @@ mod tests {
 
     #[test]
     fn a_single_replica_bootstraps_at_once() {
-        let alone = BTreeMap::from([(1, "h1:7876".to_owned())]);
-        let step = next_step(1, &peer(1), &alone, &BTreeMap::new(), false);
+        let alone = Config { peers: [(1, peer(1).peer)].into(), ..Config::for_tests(1, "c") };
+        let step = next_step(&alone, &peer(1), &BTreeMap::new());
         assert!(matches!(step, Initialize(members) if members.len() == 1));
     }
 

@@ -47,9 +47,8 @@ async fn get_data(core: &Core) -> Result<(), String> {
     if core.raft.is_initialized().await.map_err(|error| error.to_string())? {
         return Ok(());
     }
-    let id = core.node_id();
     let me = Peer {
-        peer: core.config.peers.get(&id).cloned().unwrap_or_default(),
+        peer: core.config.peers.get(&core.node_id()).cloned().unwrap_or_default(),
         http: core.config.http_advertise.clone(),
         remoting: core.config.remoting_advertise.clone(),
         disk_id: core.identity().disk_id,
@@ -64,7 +63,7 @@ async fn get_data(core: &Core) -> Result<(), String> {
                 return Ok(());
             }
         }
-        match next_step(id, &me, &core.config.peers, &results, core.config.join) {
+        match next_step(&core.config, &me, &results) {
             BootstrapStep::Wait(why) => {
                 let is_news = core.status.borrow().waiting_for.as_ref() != Some(&why);
                 if is_news {
