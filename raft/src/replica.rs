@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use futures_util::future::BoxFuture;
 use openraft::Raft;
-use tokio::sync::{Mutex, Semaphore, mpsc, watch};
+use tokio::sync::{Mutex, Semaphore, SetOnce, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -183,7 +183,7 @@ fn start(
             dialer,
             store,
             status: watch::Sender::new(status),
-            failure: watch::Sender::new(None),
+            failure: SetOnce::new(),
             stop: CancellationToken::new(),
             serving: TaskTracker::new(),
             reachability: Reachability::default(),

@@ -40,9 +40,7 @@ impl RunningReplica {
 
     /// Waits until this replica cannot go on.
     pub async fn failed(&self) -> StopReason {
-        let mut failure = self.core.failure.subscribe();
-        let reason = failure.wait_for(Option::is_some).await.ok().and_then(|reason| reason.clone());
-        reason.expect("this handle keeps the sender alive")
+        self.core.failure.wait().await.clone()
     }
 
     /// How long an answer of each other member takes, or `None` if the member does not answer.

@@ -1,6 +1,5 @@
 //! What all tasks of a replica share.
 
-use std::future::Future;
 use std::io;
 use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, OnceLock};
@@ -9,7 +8,7 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use openraft::Raft;
 use openraft::async_runtime::WatchReceiver as _;
-use tokio::sync::{Mutex, Semaphore, mpsc, oneshot, watch};
+use tokio::sync::{Mutex, Semaphore, SetOnce, mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use uuid::Uuid;
@@ -36,11 +35,11 @@ pub(crate) struct Core {
     pub(crate) config: Config,
     pub(crate) raft: Raft<TypeConfig, MachineStore>,
     pub(crate) dialer: Dialer,
-    pub(crate) calls: Arc<PeerCalls>,
+    pub(crate) calls: PeerCalls,
     pub(crate) store: Store,
     pub(crate) status: watch::Sender<Status>,
     /// Why this replica had to stop, if it had to.
-    pub(crate) failure: watch::Sender<Option<StopReason>>,
+    pub(crate) failure: SetOnce<StopReason>,
     pub(crate) stop: CancellationToken,
     /// The tasks that serve peers.
     pub(crate) serving: TaskTracker,
@@ -157,12 +156,6 @@ impl Core {
             Some(error) => StopReason::untrusted_data(&error),
             None => reason,
         };
-        self.failure.send_if_modified(|failure| {
-            let is_first = failure.is_none();
-            if is_first {
-                *failure = Some(reason);
-            }
-            is_first
-        });
+        self.failure.set(reason).ok();
     }
 }

@@ -136,8 +136,8 @@ pub(crate) struct PeerCalls {
 }
 
 impl PeerCalls {
-    pub(crate) fn new(dialer: Dialer) -> Arc<PeerCalls> {
-        Arc::new(PeerCalls { dialer, queues: Mutex::default() })
+    pub(crate) fn new(dialer: Dialer) -> PeerCalls {
+        PeerCalls { dialer, queues: Mutex::default() }
     }
 
     /// Sends a request to a peer and waits for the response until `deadline`.
