@@ -98,25 +98,19 @@ impl Core {
     ) -> Result<(), ReadError> {
         let mut progress = self.raft.watch_apply_progress();
         let is_applied =
-            |applied: Option<LogId>| applied.is_some_and(|applied| applied.index() >= index);
-        if is_applied(progress.get()) {
+            |applied: &Option<LogId>| applied.is_some_and(|applied| applied.index() >= index);
+        if is_applied(&progress.get()) {
             return Ok(());
         }
-        let mut early = early.map(watch::Sender::subscribe);
+        let early = async {
+            let Some(early) = early else { return false };
+            early.subscribe().wait_for(|early| *early >= index).await.is_ok()
+        };
         let reached = async {
-            while !is_applied(progress.get()) {
-                let early = async {
-                    match &mut early {
-                        Some(early) => early.wait_for(|early| *early >= index).await.is_ok(),
-                        None => false,
-                    }
-                };
-                tokio::select! {
-                    changed = progress.changed() => changed.map_err(|_| ReadError::Stopped)?,
-                    true = early => break,
-                }
+            tokio::select! {
+                applied = progress.wait_until(is_applied) => applied.map(drop).map_err(|_| ReadError::Stopped),
+                true = early => Ok(()),
             }
-            Ok(())
         };
         timeout_at(deadline, reached).await.unwrap_or(Err(ReadError::NoQuorum))
     }
@@ -157,32 +151,27 @@ pub(crate) async fn run(core: Arc<Core>, mut waiting: mpsc::Receiver<Waiter>) {
                 break;
             }
         }
-        let started = Instant::now();
-        let confirmed = run_round(&core, started + core.round_timeout()).await;
-        let round = confirmed.map(|(index, term, leader)| Round {
-            index,
-            term,
-            leader,
-            started,
-            ended: Instant::now(),
-        });
+        let round = run_round(&core).await;
         for waiter in joined.drain(..) {
             waiter.send(round).ok();
         }
     }
 }
 
-async fn run_round(core: &Core, deadline: Instant) -> Result<(Index, Term, NodeId), ReadError> {
+async fn run_round(core: &Core) -> Result<Round, ReadError> {
+    let started = Instant::now();
+    let deadline = started + core.round_timeout();
     let (leader, peer) = core.leader().ok_or(ReadError::NoLeader)?;
+    let confirmed = |index, term| Round { index, term, leader, started, ended: Instant::now() };
     if leader == core.node_id() {
         let (index, term) = confirmed_by_heartbeats(core, deadline).await?;
-        return Ok((index, term, leader));
+        return Ok(confirmed(index, term));
     }
     let vote = timeout_at(deadline, core.read_state(|state| *state.vote_ref())).await;
     let vote = vote.map_err(|_| ReadError::NoQuorum)?.ok_or(ReadError::Stopped)?;
     let request = PeerRequest::ReadIndex { vote };
     match core.calls.request(leader, &peer, &request, deadline).await {
-        Ok(PeerResponse::ReadIndex { index, term }) => Ok((index, term, leader)),
+        Ok(PeerResponse::ReadIndex { index, term }) => Ok(confirmed(index, term)),
         Ok(PeerResponse::Removed { membership_index })
             if lifecycle::was_removed_by(core, membership_index) =>
         {
