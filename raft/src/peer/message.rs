@@ -17,7 +17,6 @@ use crate::types::{LogId, SnapshotMeta, TypeConfig, Vote};
 
 /// A request to another replica.
 #[derive(Serialize, Deserialize)]
-#[serde(bound = "")]
 pub(crate) enum PeerRequest {
     /// AppendEntries of the Raft paper. Without entries it is a heartbeat.
     Append(AppendEntriesRequest<TypeConfig>),
@@ -57,7 +56,6 @@ impl PeerRequest {
 
 /// The response to a [`PeerRequest`].
 #[derive(Serialize, Deserialize)]
-#[serde(bound = "")]
 pub(crate) enum PeerResponse {
     /// To `Append`.
     Append(AppendEntriesResponse<TypeConfig>),

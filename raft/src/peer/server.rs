@@ -65,20 +65,18 @@ async fn connection(stream: Box<dyn Stream>, from: SocketAddr, core: &Arc<Core>)
     let Some((number, hello)) = received else { return Ok(()) };
     let identity = core.identity();
     let announced = Announcement::from_frame_number(number);
-    let ours = PROTOCOL_VERSION_MAX;
-    let (version, verdict) = match announced.common_version(hello.version) {
-        Some(version) => (version, judge(&hello, &identity.cluster_name, &identity.info())),
-        None => (ours, Verdict::Refuse(Refusal::Version { ours })),
-    };
-    let verdict = match verdict {
-        Verdict::Refuse(Refusal::Removed { .. }) if !leads_without(core, hello.from).await => {
-            Verdict::Accept
-        }
-        verdict => verdict,
-    };
-    if let Verdict::Refuse(refusal) = verdict {
+    let mut refuse = async |refusal| {
         core.refusals.warn(&hello, from, &refusal);
-        return frames.send(0, &HelloReply::Refused(refusal)).await;
+        frames.send(0, &HelloReply::Refused(refusal)).await
+    };
+    let Some(version) = announced.common_version(hello.version) else {
+        return refuse(Refusal::Version { ours: PROTOCOL_VERSION_MAX }).await;
+    };
+    let verdict = judge(&hello, &identity.cluster_name, &identity.info());
+    match verdict {
+        Verdict::Refuse(Refusal::Removed { .. }) if !leads_without(core, hello.from).await => {}
+        Verdict::Refuse(refusal) => return refuse(refusal).await,
+        Verdict::Accept | Verdict::Join(_) => {}
     }
     let accepted = async {
         if let Verdict::Join(cluster) = verdict {
