@@ -161,7 +161,7 @@ impl Core {
                 let leader = refusal.leader_id.filter(|leader| *leader != self.node_id());
                 return Err(ProposeError::NotLeader { leader });
             };
-            Ok(Applied { index: written.log_id.index(), outcome: written.response.0 })
+            Ok(Applied { index: written.log_id.index(), outcome: written.response })
         })
     }
 }
@@ -226,13 +226,5 @@ async fn write_batch(
 async fn leadership_ends(core: &Core) {
     let mut metrics = core.raft.server_metrics();
     let vote = metrics.borrow_watched().vote;
-    loop {
-        let leads = {
-            let now = metrics.borrow_watched();
-            now.state == ServerState::Leader && now.vote == vote
-        };
-        if !leads || metrics.changed().await.is_err() {
-            return;
-        }
-    }
+    metrics.wait_until(|now| now.state != ServerState::Leader || now.vote != vote).await.ok();
 }

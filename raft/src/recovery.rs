@@ -69,8 +69,8 @@ pub async fn read(disk: Arc<dyn Disk>, machine: impl Machine) -> io::Result<Stop
     };
     let committed = log.read_committed().await?.max(store.snapshots.last_log_id());
     let mut machine = MachineStore::new(machine, store.snapshots.clone(), None);
-    if let Some((meta, data)) = store.snapshots.current() {
-        machine.install_snapshot(&meta, data).await?;
+    if let Some(current) = store.snapshots.current() {
+        machine.install_snapshot(&current.meta, current.snapshot).await?;
     }
     let mut members = BTreeMap::new();
     for goal in committed.into_iter().chain([last]) {

@@ -9,10 +9,10 @@ use crate::machine::{NodeId, Term};
 
 openraft::declare_raft_types!(
     /// openraft's configuration: encoded commands in, encoded outcomes out, one leader a term
-    /// (Raft paper, section 5.2), and randomness that comes from a seed.
+    /// (Raft paper, section 5.2), and randomness that comes from a seed. Entries without a command have an empty outcome.
     pub(crate) TypeConfig:
         D = Payload,
-        R = Reply,
+        R = Bytes,
         NodeId = NodeId,
         Node = Peer,
         Term = Term,
@@ -32,11 +32,6 @@ pub(crate) type Runtime =
 #[debug("Payload({self})")]
 pub(crate) struct Payload(pub(crate) Bytes);
 
-/// An encoded outcome of the machine. It is empty for entries without a command.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(transparent)]
-pub(crate) struct Reply(pub(crate) Bytes);
-
 /// What the membership says about a replica. Its fields are stored and sent in this order.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(crate) struct Peer {
@@ -52,7 +47,6 @@ pub(crate) struct Peer {
 
 pub(crate) type LogId = openraft::alias::LogIdOf<TypeConfig>;
 pub(crate) type LeaderId = openraft::alias::LeaderIdOf<TypeConfig>;
-pub(crate) type CommittedLeaderId = openraft::alias::CommittedLeaderIdOf<TypeConfig>;
 pub(crate) type Vote = openraft::alias::VoteOf<TypeConfig>;
 pub(crate) type Entry = openraft::alias::EntryOf<TypeConfig>;
 pub(crate) type EntryPayload = openraft::alias::EntryPayloadOf<TypeConfig>;

@@ -13,7 +13,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::Stream;
-use openraft::alias::SnapshotOf;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{
@@ -42,7 +41,7 @@ use crate::blocking::{LARGE_BYTES, poll_blocking_if};
 use crate::large;
 use crate::machine::{Index, NodeId};
 use crate::shared::Core;
-use crate::store::snapshot::SnapshotData;
+use crate::store::snapshot::{Snapshot, SnapshotData};
 use crate::types::{Entry, EntryPayload, Peer, TypeConfig, Vote};
 
 /// A connection that has been unused for longer is not taken over.
@@ -145,14 +144,13 @@ impl PeerClient {
         self.check(action, answered, within)
     }
 
-    /// Waits for a further response to the last request.
+    /// Waits for a further response to the last request, which only the end of a snapshot gets.
     pub(super) async fn next_response(
         &mut self,
-        action: RPCTypes,
         within: Duration,
     ) -> Result<PeerResponse, RpcError> {
         let answered = timeout(within, self.connection.response()).await;
-        self.check(action, answered, within)
+        self.check(RPCTypes::InstallSnapshot, answered, within)
     }
 
     fn check(
@@ -310,7 +308,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
     async fn full_snapshot(
         &mut self,
         vote: Vote,
-        snapshot: SnapshotOf<TypeConfig, SnapshotData>,
+        snapshot: Snapshot,
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {

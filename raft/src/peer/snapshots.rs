@@ -4,7 +4,6 @@ use std::io;
 use std::pin::pin;
 use std::time::Duration;
 
-use openraft::alias::SnapshotOf;
 use openraft::network::RPCTypes;
 use openraft::raft::SnapshotResponse;
 use tokio::time::interval;
@@ -14,7 +13,7 @@ use super::message::{PeerRequest, PeerResponse};
 use super::rpc::{PeerClient, RpcError, network_error};
 use super::unexpected_request;
 use crate::shared::Core;
-use crate::store::snapshot::SnapshotData;
+use crate::store::snapshot::Snapshot;
 use crate::types::{TypeConfig, Vote};
 
 /// How long a peer that receives a snapshot may be silent. While it works, it says so regularly. The time is short,
@@ -23,8 +22,6 @@ const SNAPSHOT_SILENCE: Duration = Duration::from_secs(2);
 
 /// How often a peer that waits for long work is told that the work goes on.
 const WORKING_INTERVAL: Duration = Duration::from_millis(500);
-
-type Snapshot = SnapshotOf<TypeConfig, SnapshotData>;
 
 pub(super) async fn send(
     client: &mut PeerClient,
@@ -42,7 +39,7 @@ pub(super) async fn send(
     // The peer verifies and stores the whole snapshot, and answers `Pong` until that is done.
     let mut response = client.call(action, &PeerRequest::SnapshotEnd, SNAPSHOT_SILENCE).await?;
     while matches!(response, PeerResponse::Pong) {
-        response = client.next_response(action, SNAPSHOT_SILENCE).await?;
+        response = client.next_response(SNAPSHOT_SILENCE).await?;
     }
     match response {
         PeerResponse::Snapshot(response) => Ok(response),

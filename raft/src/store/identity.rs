@@ -41,12 +41,11 @@ pub(crate) struct Home {
     pub(crate) node_id: NodeId,
 }
 
-/// The identity on a disk. Clones share it. Each change is durable when its call returns.
-#[derive(Clone)]
+/// The identity on a disk. Each change is durable when its call returns.
 pub(crate) struct IdentityStore {
     disk: Arc<FailStopDisk>,
     flusher: Flusher,
-    identity: Arc<Mutex<Identity>>,
+    identity: Mutex<Identity>,
 }
 
 impl IdentityStore {
@@ -64,7 +63,7 @@ impl IdentityStore {
                 fresh
             }
         };
-        let identity = Arc::new(Mutex::new(identity));
+        let identity = Mutex::new(identity);
         Ok(IdentityStore { disk: Arc::clone(disk), flusher: flusher.clone(), identity })
     }
 

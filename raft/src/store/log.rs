@@ -18,8 +18,8 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use openraft::OptionalSend;
 use openraft::storage::RaftLogStorage;
+use openraft::{LogIdOptionExt as _, OptionalSend};
 use parking_lot::Mutex;
 
 use self::tail::Tail;
@@ -133,7 +133,7 @@ impl LogStore {
     /// compare by term first, so the log would seem to reach beyond the snapshot.
     pub(super) async fn truncate_replaced(&mut self, snapshot: Option<LogId>) -> io::Result<()> {
         let LogContents { purged, committed, last, .. } = *self.log.contents.lock();
-        if last > snapshot && next_index(last.as_ref()) < next_index(snapshot.as_ref()) {
+        if last > snapshot && last.next_index() < snapshot.next_index() {
             self.truncate_after(committed.max(purged)).await?;
         }
         Ok(())
@@ -264,9 +264,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn truncate_after(&mut self, kept: Option<LogId>) -> io::Result<()> {
-        let first = next_index(kept.as_ref());
+        let first = kept.next_index();
         let LogContents { last, committed, .. } = *self.log.contents.lock();
-        if first >= next_index(last.as_ref()) {
+        if first >= last.next_index() {
             return Ok(());
         }
         if let Some(committed) = committed.filter(|committed| first <= committed.index) {
@@ -318,10 +318,6 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         }
         self.sweep_purged()
     }
-}
-
-fn next_index(log_id: Option<&LogId>) -> Index {
-    log_id.map_or(0, |log_id| log_id.index + 1)
 }
 
 fn refused(what: String) -> io::Error {

@@ -9,25 +9,21 @@ use std::task::{Context, Poll, Waker};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::{Stream, StreamExt};
+use openraft::OptionalSend;
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
-use openraft::{OptionalSend, Snapshot};
 use parking_lot::Mutex;
 
 use super::index_of;
 use super::journal::{Journal, JournalRecord};
-use super::snapshot::{SnapshotData, SnapshotStore};
+use super::snapshot::{Snapshot, SnapshotData, SnapshotStore};
 use crate::blocking::{LARGE_BYTES, run_blocking, run_blocking_if};
 use crate::codec;
 use crate::disk::invalid_data;
 use crate::machine::{Index, Machine, NodeId, Section};
-use crate::types::{
-    CommittedLeaderId, EntryPayload, LogId, Peer, Reply, SnapshotMeta, StoredMembership, TypeConfig,
-};
+use crate::types::{EntryPayload, LogId, SnapshotMeta, StoredMembership, TypeConfig};
 
 /// The largest number of entries that are applied between two publications.
 const BATCH_ENTRIES_MAX: usize = 256;
-
-type StoredSnapshot = Snapshot<CommittedLeaderId, NodeId, Peer, SnapshotData>;
 
 /// A [`Machine`] with encoded commands and outcomes. So this crate's other types need no parameter for the machine.
 pub(crate) trait EncodedMachine: Send + Sync {
@@ -214,7 +210,7 @@ impl RaftStateMachine<TypeConfig> for MachineStore {
                 };
                 self.applied = Some(log_id);
                 if let Some(responder) = responder {
-                    answers.push((responder, Reply(outcome)));
+                    answers.push((responder, outcome));
                 }
             }
             if let Some(journal) = &mut self.journal {
@@ -263,9 +259,8 @@ impl RaftStateMachine<TypeConfig> for MachineStore {
         Ok(())
     }
 
-    async fn get_current_snapshot(&mut self) -> io::Result<Option<StoredSnapshot>> {
-        let current = self.snapshots.current();
-        Ok(current.map(|(meta, snapshot)| Snapshot { meta, snapshot }))
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
+        Ok(self.snapshots.current())
     }
 }
 
@@ -281,7 +276,7 @@ pub(crate) struct Builder {
 impl RaftSnapshotBuilder<TypeConfig> for Builder {
     type SnapshotData = SnapshotData;
 
-    async fn build_snapshot(&mut self) -> io::Result<StoredSnapshot> {
+    async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
         let sections = self.sections.lock().take();
         let sections =
             sections.ok_or_else(|| io::Error::other("this snapshot is built already"))?;

@@ -43,8 +43,7 @@ use log::{LogStore, RaftLog};
 use snapshot::SnapshotStore;
 use sweeper::Sweeper;
 
-/// All that is kept on one disk. Clones share it.
-#[derive(Clone)]
+/// All that is kept on one disk.
 pub(crate) struct Store {
     /// Log and vote, for openraft.
     pub(crate) log: LogStore,

@@ -28,7 +28,7 @@ use super::record::{
 use super::sweeper::Sweeper;
 use crate::disk::{Disk, FailStopDisk, Table, invalid_data};
 use crate::machine::Section;
-use crate::types::{LogId, SnapshotMeta};
+use crate::types::{LogId, SnapshotMeta, TypeConfig};
 
 /// The largest chunk.
 pub(crate) const CHUNK_BYTES_MAX: usize = BODY_BYTES_MAX;
@@ -42,6 +42,8 @@ const SNAPSHOT_BYTES_MAX: u64 = 16 * 1024 * 1024 * 1024;
 /// The pause after each chunk of a new snapshot while the disk is behind. Otherwise a large snapshot would fill the
 /// write-ahead log, and log entries would wait for sled.
 const CHUNK_PAUSE: Duration = Duration::from_millis(10);
+
+pub(crate) type Snapshot = openraft::alias::SnapshotOf<TypeConfig, SnapshotData>;
 
 /// The size and the digests by which a receiver verifies a snapshot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -199,7 +201,7 @@ pub(crate) struct SnapshotStore {
     flusher: Flusher,
     sweeper: Sweeper,
     next_number: AtomicU64,
-    current: Mutex<Option<(SnapshotMeta, SnapshotData)>>,
+    current: Mutex<Option<Snapshot>>,
     /// Held while the pointer moves.
     adopting: tokio::sync::Mutex<()>,
 }
@@ -227,7 +229,7 @@ impl SnapshotStore {
             let meta = meta.into_meta().map_err(wrong)?;
             let chunks = Chunks::new(disk, sweeper, number);
             chunks.set_obsolete(false);
-            current = Some((meta, SnapshotData { header, chunks }));
+            current = Some(Snapshot { meta, snapshot: SnapshotData { header, chunks } });
         }
         Ok(Arc::new(SnapshotStore {
             disk: Arc::clone(disk),
@@ -247,13 +249,13 @@ impl SnapshotStore {
     }
 
     /// The current snapshot.
-    pub(crate) fn current(&self) -> Option<(SnapshotMeta, SnapshotData)> {
+    pub(crate) fn current(&self) -> Option<Snapshot> {
         self.current.lock().clone()
     }
 
     /// The last entry that the current snapshot covers.
     pub(crate) fn last_log_id(&self) -> Option<LogId> {
-        self.current.lock().as_ref().and_then(|(meta, _)| meta.last_log_id)
+        self.current.lock().as_ref()?.meta.last_log_id
     }
 
     /// Writes a machine's sections as a new snapshot, and lets other tasks run after each chunk.
@@ -286,9 +288,9 @@ impl SnapshotStore {
     pub(crate) async fn adopt(&self, meta: &SnapshotMeta, data: SnapshotData) -> io::Result<()> {
         let Self { disk, flusher, current, adopting, .. } = self;
         let _one_at_a_time = adopting.lock().await;
-        if let Some((current_meta, current)) = &*current.lock()
-            && (Arc::ptr_eq(&current.chunks, &data.chunks)
-                || current_meta.last_log_id > meta.last_log_id)
+        if let Some(current) = &*current.lock()
+            && (Arc::ptr_eq(&current.snapshot.chunks, &data.chunks)
+                || current.meta.last_log_id > meta.last_log_id)
         {
             return Ok(());
         }
@@ -301,8 +303,9 @@ impl SnapshotStore {
         data.chunks.set_obsolete(false);
         put_meta(&**disk, Meta::Snapshot, &pointer)?;
         flusher.sync().await?;
-        if let Some((_, former)) = current.lock().replace((meta.clone(), data)) {
-            former.chunks.set_obsolete(true);
+        let adopted = Snapshot { meta: meta.clone(), snapshot: data };
+        if let Some(former) = current.lock().replace(adopted) {
+            former.snapshot.chunks.set_obsolete(true);
         }
         Ok(())
     }

@@ -3,7 +3,9 @@
 use std::io;
 use std::sync::Arc;
 
-use super::{LogContents, RaftLog, next_index};
+use openraft::LogIdOptionExt as _;
+
+use super::{LogContents, RaftLog};
 use crate::disk::{Disk, FailStopDisk, Table};
 use crate::machine::Index;
 use crate::store::damaged;
@@ -26,7 +28,7 @@ impl RaftLog {
             vote: vote.map(Into::into),
             committed: mark.committed,
             purged,
-            first: next_index(purged.as_ref()),
+            first: purged.next_index(),
             last: purged,
             ..LogContents::default()
         };
@@ -68,7 +70,7 @@ fn display(log_id: Option<LogId>) -> String {
 fn read_entries(disk: &dyn Disk, contents: &mut LogContents) -> io::Result<Vec<Vec<u8>>> {
     let mut entries = Entries::new(disk, contents.first, Index::MAX)?;
     while let Some((entry, _)) = entries.next()? {
-        let wanted = next_index(contents.last.as_ref());
+        let wanted = contents.last.next_index();
         if entry.log_id.index != wanted {
             let what = format!("it is missing, although entry {} is there", entry.log_id.index);
             return Err(damaged(Table::Log, &head_key(wanted), what));
@@ -83,7 +85,7 @@ fn read_entries(disk: &dyn Disk, contents: &mut LogContents) -> io::Result<Vec<V
     }
     let orphans = entries.orphans;
     for key in &orphans {
-        if number_at(key) < Some(next_index(contents.last.as_ref())) {
+        if number_at(key) < Some(contents.last.next_index()) {
             return Err(damaged(Table::Log, key, "its head is missing"));
         }
     }

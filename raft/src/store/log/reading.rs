@@ -1,15 +1,14 @@
 //! Reads the log for peers and for the machine: the last entries from memory, and older ones from the disk.
 
-use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
 
 use futures_util::{Stream, stream};
 use itertools::Itertools as _;
-use openraft::OptionalSend;
+use openraft::LogIdOptionExt as _;
 use openraft::storage::RaftLogReader;
 
-use super::{LogStore, next_index, tail};
+use super::{LogStore, tail};
 use crate::blocking::run_blocking;
 use crate::disk::Table;
 use crate::machine::Index;
@@ -29,7 +28,7 @@ impl LogStore {
         let (first, end, cached) = {
             let contents = self.log.contents.lock();
             let first = first.max(contents.first);
-            let mut end = end.min(next_index(contents.last.as_ref()));
+            let mut end = end.min(contents.last.next_index());
             if limited {
                 end = end.min(first.saturating_add(READ_ENTRIES_MAX));
             }
@@ -74,10 +73,10 @@ impl LogStore {
 }
 
 impl RaftLogReader<TypeConfig> for LogStore {
-    async fn try_get_log_entries<R>(&mut self, range: R) -> io::Result<Vec<Entry>>
-    where
-        R: RangeBounds<u64> + Clone + Debug + OptionalSend,
-    {
+    async fn try_get_log_entries<R: RangeBounds<u64>>(
+        &mut self,
+        range: R,
+    ) -> io::Result<Vec<Entry>> {
         let (first, end) = bounds(&range);
         self.read(first, end, false)
     }
@@ -86,13 +85,10 @@ impl RaftLogReader<TypeConfig> for LogStore {
         self.read(start, end, true)
     }
 
-    async fn entries_stream<R>(
+    async fn entries_stream<R: RangeBounds<u64>>(
         &mut self,
         range: R,
-    ) -> impl Stream<Item = io::Result<Entry>> + OptionalSend
-    where
-        R: RangeBounds<u64> + Clone + Debug + OptionalSend,
-    {
+    ) -> impl Stream<Item = io::Result<Entry>> {
         let (mut next, end) = bounds(&range);
         let log = self.clone();
         // The entries are read in steps of bounded size, until a step finds none or fails.

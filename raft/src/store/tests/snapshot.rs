@@ -105,7 +105,7 @@ async fn a_replica_that_stops_while_a_snapshot_becomes_current_opens_again() {
 async fn a_snapshot_travels_as_header_and_chunks() {
     let (_, store, mut machine) = filled(5_000).await;
     let built = machine.get_snapshot_builder().await.build_snapshot().await.expect("built");
-    let (_, sent) = store.snapshots.current().expect("it is the current one");
+    let sent = store.snapshots.current().expect("it is the current one").snapshot;
     let header: SnapshotHeader =
         codec::decode(&codec::encode(&sent.header()).expect("small")).expect("the same");
 
@@ -140,7 +140,7 @@ async fn a_snapshot_travels_as_header_and_chunks() {
 async fn an_old_snapshot_stays_for_its_readers_and_goes_with_the_last() {
     let (disk, store, mut machine) = filled(5_000).await;
     machine.get_snapshot_builder().await.build_snapshot().await.expect("built");
-    let (_, read) = store.snapshots.current().expect("it is the current one");
+    let read = store.snapshots.current().expect("it is the current one").snapshot;
     let chunks = read.header().chunks as usize;
     apply(&mut machine, [entry(1, 100, 10)]).await.expect("applied");
     machine.get_snapshot_builder().await.build_snapshot().await.expect("built");
