@@ -30,54 +30,46 @@ const ACKNOWLEDGEMENTS: u64 = 120;
 /// The watched process reads no variable, because it leaves nothing out.
 const NOTHING_LEFT_OUT: (&str, &str) = ("SIGNPOST_POWER_CUT_WITHOUT", "");
 
-/// A replica without peers in a directory. It stores rows with numbers, and has each of them in its log,
-/// in its tables, and now and then in a snapshot.
-struct LoneReplica {
-    replica: Replica<WordMachine>,
-    published: Arc<Mutex<Words>>,
-}
-
 /// The row of this number. Now and then it is large, so that the log gets to further segments.
 fn row(number: u64) -> String {
     let bytes = if number % 50 < 3 { 100_000 } else { 10 + (number * 37 % 900) as usize };
     format!("{number} {}", "x".repeat(bytes))
 }
 
-impl LoneReplica {
-    /// Opens a directory; waits while it is in use.
-    async fn open(dir: &Path) -> Result<LoneReplica, String> {
-        let disk = loop {
-            // With a small cache, rows are flushed into sled meanwhile.
-            match SledDisk::open(dir, 6 << 20) {
-                Ok(disk) => break disk,
-                Err(DiskOpenError::InUse { .. }) => sleep(Duration::from_millis(5)).await,
-                Err(error) => return Err(error.to_string()),
-            }
-        };
-        let (listener, address) = signpost_testkit::listen().await;
-        let config = Config {
-            peers: BTreeMap::from([(1, address)]),
-            election_timeout_min: Duration::from_millis(40),
-            election_timeout_max: Duration::from_millis(80),
-            heartbeat_interval: Duration::from_millis(10),
-            snapshot_every_entries: 200,
-            log_keep_entries: 20,
-            ..Config::for_tests(1, "rows")
-        };
-        let machine = WordMachine::default();
-        let published = machine.published.clone();
-        let network = Arc::new(Tcp);
-        let replica = Replica::open(config, Arc::new(disk), network, Box::new(listener), machine);
-        let replica = replica.await.map_err(|error| error.to_string())?;
-        let deadline = Instant::now() + DEADLINE;
-        while replica.read_index(deadline).await.is_err() {
-            if let Ok(why) = timeout(Duration::from_millis(2), replica.failed()).await {
-                return Err(why.to_string());
-            }
-            assert!(Instant::now() < deadline, "it does not lead");
+/// Opens a replica without peers in a directory; waits while that is in use. The replica stores rows with numbers, and
+/// has each of them in its log, in its tables, and now and then in a snapshot.
+async fn open(dir: &Path) -> Result<(Replica<WordMachine>, Arc<Mutex<Words>>), String> {
+    let disk = loop {
+        // With a small cache, rows are flushed into sled meanwhile.
+        match SledDisk::open(dir, 6 << 20) {
+            Ok(disk) => break disk,
+            Err(DiskOpenError::InUse { .. }) => sleep(Duration::from_millis(5)).await,
+            Err(error) => return Err(error.to_string()),
         }
-        Ok(LoneReplica { replica, published })
+    };
+    let (listener, address) = signpost_testkit::listen().await;
+    let config = Config {
+        peers: BTreeMap::from([(1, address)]),
+        election_timeout_min: Duration::from_millis(40),
+        election_timeout_max: Duration::from_millis(80),
+        heartbeat_interval: Duration::from_millis(10),
+        snapshot_every_entries: 200,
+        log_keep_entries: 20,
+        ..Config::for_tests(1, "rows")
+    };
+    let machine = WordMachine::default();
+    let published = machine.published.clone();
+    let network = Arc::new(Tcp);
+    let replica = Replica::open(config, Arc::new(disk), network, Box::new(listener), machine);
+    let replica = replica.await.map_err(|error| error.to_string())?;
+    let deadline = Instant::now() + DEADLINE;
+    while replica.read_index(deadline).await.is_err() {
+        if let Ok(why) = timeout(Duration::from_millis(2), replica.failed()).await {
+            return Err(why.to_string());
+        }
+        assert!(Instant::now() < deadline, "it does not lead");
     }
+    Ok((replica, published))
 }
 
 /// The process that is watched. It starts the replica twice, so that a recovery is in the record.
@@ -86,8 +78,7 @@ impl LoneReplica {
 async fn child() {
     let mut watched = Watched::here();
     for half in 0..2 {
-        let LoneReplica { replica, .. } =
-            LoneReplica::open(&watched.data_dir()).await.expect("it opens");
+        let (replica, _) = open(&watched.data_dir()).await.expect("it opens");
         for number in half * ACKNOWLEDGEMENTS / 2..(half + 1) * ACKNOWLEDGEMENTS / 2 {
             let rows = writes_before(number)..writes_before(number + 1);
             let deadline = Instant::now() + DEADLINE;
@@ -102,7 +93,7 @@ async fn child() {
 /// Starts a replica on an image and says what is wrong with it, if anything.
 fn check(image: &Path, acknowledgements: u64) -> Result<(), String> {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
-    let LoneReplica { replica, published } = runtime.block_on(LoneReplica::open(image))?;
+    let (replica, published) = runtime.block_on(open(image))?;
     let words = published.lock().words.clone();
     runtime.block_on(replica.shutdown());
     let found: BTreeSet<String> = words.into_values().collect();
