@@ -21,6 +21,8 @@ pub struct Run {
     pub seed: u64,
     /// How the network was made.
     pub network: String,
+    /// Kinds of faults that are injected.
+    pub(crate) kinds: Vec<FaultKind>,
     /// Kinds of faults that this machine does not allow, and why.
     pub left_out: Vec<(FaultKind, String)>,
     /// What the checkers judge. These processes have one clock, so none is too quick.

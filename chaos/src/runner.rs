@@ -59,16 +59,16 @@ pub async fn run(
     live: oneshot::Sender<Watch>,
     stop: CancellationToken,
 ) -> Result<Run, Error> {
-    let (kinds, left_out) = possible_faults(&request).await?;
-    let mut run = Run { left_out, ..Run::begin(request.scenario.clone(), request.seed) };
-    let small_disks = kinds.contains(&FaultKind::DiskFull);
+    let mut run = Run::begin(request.scenario.clone(), request.seed);
+    choose_faults(&request, &mut run).await?;
+    let small_disks = run.kinds.contains(&FaultKind::DiskFull);
     let cluster = Arc::new(Cluster::prepare(&request, small_disks).await?);
     let made = async {
         cluster.start().await?;
         let (watch, _looking) = Watch::start(&clients(&cluster, &request));
         let _ = live.send(watch.clone());
         let testbed = Arc::new(Testbed::new(Arc::clone(&cluster), watch, request.scenario)?);
-        play(&testbed, &kinds, &stop, &mut run).await?;
+        play(&testbed, &stop, &mut run).await?;
         Ok::<_, Error>(testbed)
     };
     let made = made.await;
@@ -99,12 +99,10 @@ fn clients(cluster: &Arc<Cluster>, request: &RunRequest) -> ClientSettings {
     ClientSettings { remoting: Arc::new(move || for_stock.remoting()), proof, ..clients }
 }
 
-/// The kinds of faults that this machine allows, and the others with the reason.
-async fn possible_faults(
-    RunRequest { scenario, seed, inside, .. }: &RunRequest,
-) -> Result<(Vec<FaultKind>, Vec<(FaultKind, String)>), Error> {
-    let mut kinds = scenario.kinds().map_err(Error::new)?;
-    let mut left_out = Vec::new();
+/// Adds to `run` the kinds of faults that this machine allows, and the others with the reason.
+async fn choose_faults(request: &RunRequest, run: &mut Run) -> Result<(), Error> {
+    let RunRequest { scenario, seed, inside, .. } = request;
+    run.kinds = scenario.kinds().map_err(Error::new)?;
     let has_proxies = !*inside || scenario.network == NetworkKind::Proxies;
     let no_namespaces = "needs namespaces, for a small file system of each replica's own";
     let no_proxies = "needs proxies between the replicas (network = \"proxies\"), which can wait";
@@ -119,12 +117,12 @@ async fn possible_faults(
         (FaultKind::BalancerRestart, scenario.stock_brokers > 0, "there are no stock brokers"),
         (FaultKind::AccessMode, scenario.enforces_access(*seed), no_control),
     ] {
-        if !is_possible && kinds.contains(&kind) {
-            kinds.retain(|one| *one != kind);
-            left_out.push((kind, why_not.to_owned()));
+        if !is_possible && run.kinds.contains(&kind) {
+            run.kinds.retain(|one| *one != kind);
+            run.left_out.push((kind, why_not.to_owned()));
         }
     }
-    Ok((kinds, left_out))
+    Ok(())
 }
 
 /// Reads what each replica applied. A journal that cannot be read is a violation.
@@ -143,7 +141,6 @@ fn read_journals(cluster: &Cluster, run: &mut Run) {
 /// Lets the phases happen, and adds to `run` what comes of them.
 async fn play(
     testbed: &Arc<Testbed>,
-    kinds: &[FaultKind],
     stop: &CancellationToken,
     run: &mut Run,
 ) -> Result<(), Error> {
@@ -161,7 +158,7 @@ async fn play(
     }
     sleep(WARM_UP).await;
     run.struck.0 = testbed.now();
-    inject_faults(testbed, kinds, stop, run).await;
+    inject_faults(testbed, stop, run).await;
     run.struck.1 = testbed.now();
 
     let healed = heal(testbed, "healed", run).await;
@@ -194,17 +191,12 @@ fn start_producer(testbed: &Testbed, number: u64, workers: &mut Workers) -> Resu
 }
 
 /// Injects faults until time is up, the history is full, or somebody stops the run.
-async fn inject_faults(
-    testbed: &Arc<Testbed>,
-    kinds: &[FaultKind],
-    stop: &CancellationToken,
-    run: &mut Run,
-) {
+async fn inject_faults(testbed: &Arc<Testbed>, stop: &CancellationToken, run: &mut Run) {
     let end = CancellationToken::new();
     let mut lanes = JoinSet::new();
     for lane in Lane::ALL {
         let (testbed, end) = (Arc::clone(testbed), end.clone());
-        let schedule = schedule(run.seed, lane, kinds, run.scenario.gap_ms);
+        let schedule = schedule(run.seed, lane, &run.kinds, run.scenario.gap_ms);
         lanes.spawn(async move { run_lane(&testbed, schedule, end).await });
     }
     let until = testbed.now() + run.scenario.duration();

@@ -65,6 +65,8 @@ pub(super) struct Injector<'a> {
     pub(super) history: &'a History,
     pub(super) told: fn(&Struck),
     pub(super) struck: Mutex<Vec<Struck>>,
+    /// Ends the faults.
+    pub(super) end: CancellationToken,
 }
 
 /// What can be done to a process, and the ranges of the milliseconds before a fault and of its length.
@@ -93,16 +95,11 @@ impl Injector<'_> {
 
     /// Strikes one process again and again until it is stopped, and leaves it well. Its first action, a kill, comes
     /// first, so that a short run has it too. Then the actions come in shuffled rounds.
-    pub(super) async fn strike(
-        &self,
-        target: &Target,
-        mut random: Random,
-        stop: &CancellationToken,
-    ) -> Result<(), Error> {
+    pub(super) async fn strike(&self, target: &Target, mut random: Random) -> Result<(), Error> {
         let (actions, gap, hold) = self.choices(target);
         let mut round = vec![actions[0]];
         loop {
-            let waited = stop.run_until_cancelled(sleep(random.millis(gap.0, gap.1))).await;
+            let waited = self.end.run_until_cancelled(sleep(random.millis(gap.0, gap.1))).await;
             self.revive(target).await?;
             let (Some(()), Some(action)) = (waited, round.pop()) else { return Ok(()) };
             if round.is_empty() {
@@ -114,8 +111,7 @@ impl Injector<'_> {
             let struck = Struck { began, hold, process: target.name.clone(), what };
             (self.told)(&struck);
             self.struck.lock().push(struck);
-            let lasts = async { stop.run_until_cancelled(sleep(hold)).await };
-            self.make(target, action, lasts).await?;
+            self.make(target, action, hold).await?;
         }
     }
 
@@ -125,8 +121,8 @@ impl Injector<'_> {
         if ended.is_some() { self.processes.start(target).await } else { Ok(()) }
     }
 
-    /// Begins a fault, waits while it `lasts`, and ends it.
-    async fn make(&self, target: &Target, action: Action, lasts: impl Future) -> Result<(), Error> {
+    /// Begins a fault, lets it last for `hold`, and ends it.
+    async fn make(&self, target: &Target, action: Action, hold: Duration) -> Result<(), Error> {
         let (processes, name) = (self.processes, target.name.as_str());
         let is_broker = |other: &Target| other.broker().is_some();
         match action {
@@ -142,7 +138,7 @@ impl Injector<'_> {
                 processes.kill(target).await;
             }
         }
-        lasts.await;
+        self.end.run_until_cancelled(sleep(hold)).await;
         match action {
             Kill | Stop => processes.start(target).await,
             Freeze => Ok(processes.cluster.local.resume(name)?),

@@ -79,8 +79,8 @@ pub async fn run(
     told: fn(&Struck),
     stop: CancellationToken,
 ) -> Result<MessageRun, Error> {
-    let processes = Processes::prepare(kind, &request).await?;
-    let played = play(&processes, request, told, &stop).await;
+    let processes = Processes::prepare(kind, request).await?;
+    let played = play(&processes, told, &stop).await;
     // Replicas go first. So nobody is elected, and the logs stay as they are.
     for target in &processes.targets {
         processes.kill(target).await;
@@ -112,10 +112,10 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(250);
 /// Plays the run up to the moment when all logs are at rest. They are not read yet.
 async fn play(
     processes: &Processes,
-    RunRequest { scenario, seed, .. }: RunRequest,
     told: fn(&Struck),
     stop: &CancellationToken,
 ) -> Result<MessageRun, Error> {
+    let RunRequest { scenario, seed, .. } = processes.request.clone();
     let names = processes.cluster.client()?;
     let file = HandledFile::create(&processes.handled)?;
     let started = stop.run_until_cancelled(start(processes, &names)).await;
@@ -130,23 +130,22 @@ async fn play(
     }
 
     let history = History::default();
-    let (struck, violations) = (Mutex::default(), Mutex::new(Vec::new()));
-    let injector = Injector { processes, names: &names, history: &history, told, struck };
+    let (struck, end, mut violations) = (Mutex::default(), stop.child_token(), Vec::new());
+    let injector = Injector { processes, names: &names, history: &history, told, struck, end };
     let (sends_end, reads_end) = (CancellationToken::new(), CancellationToken::new());
     let senders = producers.iter().flat_map(|producer| [producer; SENDERS]).enumerate();
     let senders = join_all(senders.map(|(n, producer)| send(n, producer, &history, &sends_end)));
     let of_brokers = queues.chunk_by(|a, b| a.broker_name == b.broker_name);
     let pulls = join_all(of_brokers.map(|queues| pull(&client, queues, &history, &reads_end)));
-    let not_recovered = |why| violations.lock().push(why);
     let faults_and_recovery = async {
         let _ends_senders = sends_end.clone().drop_guard();
-        inject(&injector, &scenario, seed, stop).await?;
+        inject(&injector).await?;
         let healed = history.entries.lock().len();
         let recovered = until(|| async {
             all_acknowledge(processes, &history.entries.lock()[healed..])?;
             in_sync(processes, &names, |_, _| true).await
         });
-        recovered.await.map_err(not_recovered).ok();
+        violations.extend(recovered.await.err());
         Ok::<_, Error>(())
     };
     let load = async {
@@ -177,14 +176,13 @@ async fn play(
         is_fresh && member.max_offset == group.members[0].max_offset
     };
     let elections = until(|| in_sync(processes, &names, is_level)).await;
-    let elections = elections.map_err(not_recovered).unwrap_or(0);
+    let elections = elections.map_err(|why| violations.push(why)).unwrap_or(0);
     let (kind, logs) = (processes.kind, Logs::new());
     let mut network = processes.cluster.network.name().to_owned();
     if kind == MessageRunKind::BrokerFailover && !processes.can_cut_brokers() {
         network += "; no broker was cut off, because that needs namespaces";
     }
-    let (faults, violations) = (injector.struck.lock().clone(), violations.lock().clone());
-    let history = std::mem::take(&mut *history.entries.lock());
+    let (faults, history) = (injector.struck.into_inner(), history.entries.into_inner());
     Ok(MessageRun { kind, scenario, seed, network, history, faults, logs, elections, violations })
 }
 
@@ -212,17 +210,12 @@ async fn start(processes: &Processes, names: &Client) -> Result<signpost_mq::Cli
 }
 
 /// Strikes all processes until the time is up or the history is full, and leaves them well.
-async fn inject(
-    injector: &Injector<'_>,
-    scenario: &Scenario,
-    seed: u64,
-    stop: &CancellationToken,
-) -> Result<(), Error> {
-    let end = stop.child_token();
-    let lanes = (0..).zip(&injector.processes.targets);
-    let lanes = lanes.map(|(n, target)| injector.strike(target, Random::fork(seed, n), &end));
+async fn inject(injector: &Injector<'_>) -> Result<(), Error> {
+    let Injector { processes, history, end, .. } = injector;
+    let RunRequest { scenario, seed, .. } = &processes.request;
+    let lanes = (0..).zip(&processes.targets);
+    let lanes = lanes.map(|(n, target)| injector.strike(target, Random::fork(*seed, n)));
     let clock = async {
-        let history = injector.history;
         while !end.is_cancelled()
             && history.now() < scenario.duration()
             && history.entries.lock().len() < scenario.operations_max

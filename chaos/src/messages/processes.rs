@@ -51,6 +51,7 @@ impl Target {
 #[derive(Debug)]
 pub(super) struct Processes {
     pub(super) kind: MessageRunKind,
+    pub(super) request: RunRequest,
     pub(super) cluster: Cluster,
     /// Replicas, then brokers, then consumers.
     pub(super) targets: Vec<Target>,
@@ -58,15 +59,13 @@ pub(super) struct Processes {
     pub(super) addresses: [String; 2],
     /// The file in which consumers write down what they have handled.
     pub(super) handled: PathBuf,
-    program: PathBuf,
     /// Whom each node has been cut off from by its own fault.
     cuts: Mutex<BTreeMap<NodeId, Vec<NodeId>>>,
 }
 
 impl Processes {
     /// Prepares directories and network; nothing runs yet.
-    pub(super) async fn prepare(kind: MessageRunKind, request: &RunRequest) -> Result<Self, Error> {
-        let RunRequest { scenario, program, dir, .. } = request;
+    pub(super) async fn prepare(kind: MessageRunKind, request: RunRequest) -> Result<Self, Error> {
         let mut only_replicas = request.clone();
         only_replicas.scenario.brokers = 0;
         let cluster = Cluster::prepare(&only_replicas, false).await?;
@@ -74,7 +73,7 @@ impl Processes {
             |id| Target { name: replica_name(id), program: Program::Replica(id), node: Some(id) };
         let mut targets: Vec<Target> = cluster.nodes().into_iter().map(replica).collect();
         let mut node = FIRST_BROKER_NODE;
-        for (number, letter) in (0..scenario.brokers).zip('a'..='z') {
+        for (number, letter) in (0..request.scenario.brokers).zip('a'..='z') {
             let members = match kind {
                 MessageRunKind::Consumers => 1,
                 MessageRunKind::BrokerFailover => 2 + number % 2,
@@ -93,9 +92,8 @@ impl Processes {
             let program = Program::Consumer(addresses.clone());
             targets.push(Target { name: format!("consumer-{number}"), program, node: None });
         }
-        let (handled, program) = (dir.join("handled.jsonl"), program.clone());
-        let cuts = Mutex::default();
-        Ok(Processes { kind, cluster, targets, addresses, handled, program, cuts })
+        let (handled, cuts) = (request.dir.join("handled.jsonl"), Mutex::default());
+        Ok(Processes { kind, request, cluster, targets, addresses, handled, cuts })
     }
 
     /// The name of each broker process, and its name in routes.
@@ -130,7 +128,7 @@ impl Processes {
             Program::Consumer(addresses) => {
                 let handled = self.handled.display().to_string();
                 let args = ["chaos", "--as-consumer", addresses, &handled].map(str::to_owned);
-                let command = signpost(&self.program, &[], &args);
+                let command = signpost(&self.request.program, &[], &args);
                 local.put_back(Process::start(name, command, &local.log_path(name))?);
             }
         }
