@@ -73,7 +73,7 @@ pub fn judge(run: &Run) -> Judgement {
     };
     let not_made = not_made(run);
     let is_made = |check: &str| !not_made.contains_key(check);
-    let steady = || steady(&run.seen.leaderships, &run.faults, run.ended);
+    let steady = || steady(&run.seen.leaderships, &run.faults);
     results.judged.insert("digests", run.seen.compared);
     if is_made("late") {
         let slack =
@@ -105,7 +105,7 @@ pub fn judge(run: &Run) -> Judgement {
     }
     let mut answered = operations.iter().filter(|one| one.answer().is_some());
     let all_failed = !run.faults.is_empty() && run.faults.iter().all(|fault| fault.failed);
-    let is_idle = |check| results.is_idle(check);
+    let is_idle = |check| results.judged.get(check).is_none_or(|count| *count == 0);
     for (check, applies, why) in [
         ("live_brokers", is_idle("live_brokers"), "no stock broker has registered"),
         ("access", is_idle("access"), "no call of an intruder was refused"),

@@ -1,7 +1,6 @@
 //! Memory and descriptors of the replicas' processes, as the system counts them: a long run shows
 //! whether they stay flat.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use itertools::Itertools as _;
@@ -82,10 +81,9 @@ pub(crate) fn growth(used: &[ResourceUsage], struck: (Duration, Duration)) -> Ve
     let early = struck.0 + span * EARLY_PERCENT / 100;
     let (early_to, late) =
         (early + span * LOOK_PERCENT / 100, struck.1 - span * LOOK_PERCENT / 100);
-    let pids: BTreeSet<u32> = used.iter().map(|one| one.pid).collect();
     let peak_bytes = used.iter().map(|one| one.resident_bytes).max().unwrap_or(0);
-    let grown = pids.into_iter().filter_map(|pid| {
-        let of: Vec<_> = used.iter().filter(|one| one.pid == pid && one.at >= early).collect();
+    let of_processes = used.iter().filter(|one| one.at >= early).into_group_map_by(|one| one.pid);
+    let grown = of_processes.into_iter().sorted_by_key(|(pid, _)| *pid).filter_map(|(_, of)| {
         let first: Vec<_> = of.iter().copied().filter(|one| one.at < early_to).collect();
         let last: Vec<_> = of.iter().copied().filter(|one| one.at >= late).collect();
         let (begin, end) = (first.first()?, last.last()?);

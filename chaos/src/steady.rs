@@ -27,15 +27,11 @@ pub(crate) struct Leadership {
     pub(crate) until: Duration,
 }
 
-pub(crate) fn steady(
-    leaderships: &[Leadership],
-    faults: &[FaultRecord],
-    ended: Duration,
-) -> Vec<Range<Duration>> {
+pub(crate) fn steady(leaderships: &[Leadership], faults: &[FaultRecord]) -> Vec<Range<Duration>> {
     let mut steady = Vec::new();
     for leadership in leaderships.iter().filter(|leadership| leadership.from < leadership.until) {
         let mut left = vec![leadership.from..leadership.until];
-        for disturbed in disturbed(leadership.node, faults, ended) {
+        for disturbed in disturbed(leadership.node, faults) {
             left = left.into_iter().flat_map(|whole| without(whole, &disturbed)).collect();
         }
         steady.extend(left);
@@ -45,9 +41,9 @@ pub(crate) fn steady(
 }
 
 /// Times at which this leader may have lacked a quorum.
-fn disturbed(leader: NodeId, faults: &[FaultRecord], ended: Duration) -> Vec<Range<Duration>> {
+fn disturbed(leader: NodeId, faults: &[FaultRecord]) -> Vec<Range<Duration>> {
     let span = |record: &FaultRecord| {
-        record.began..record.ended.map_or(ended, |ended| ended + RECOVERY).max(record.began)
+        record.began..record.ended.map_or(Duration::MAX, |ended| ended + RECOVERY)
     };
     // One replica that is away leaves a quorum, if it is not the leader.
     let (harmless, others): (Vec<&FaultRecord>, Vec<&FaultRecord>) = faults
@@ -100,7 +96,7 @@ mod tests {
     }
 
     fn found(faults: &[FaultRecord]) -> Vec<Range<Duration>> {
-        steady(&[leadership(1, 0, 30)], faults, s(30))
+        steady(&[leadership(1, 0, 30)], faults)
     }
 
     #[test]
@@ -127,6 +123,6 @@ mod tests {
     fn each_leader_is_judged_by_itself() {
         let both = [leadership(1, 0, 10), leadership(2, 12, 20), leadership(3, 21, 21)];
         let cut = [fault(KillFollower, &[2], 5, 14)];
-        assert_eq!(steady(&both, &cut, s(30)), [s(0)..s(10), s(17)..s(20)]);
+        assert_eq!(steady(&both, &cut), [s(0)..s(10), s(17)..s(20)]);
     }
 }

@@ -59,9 +59,4 @@ impl CheckResults {
     pub(crate) fn doubt(&mut self, check: &str, why: impl Into<String>) {
         self.unknown.push(Violation::new(check, why));
     }
-
-    /// Whether a check had nothing to judge.
-    pub(crate) fn is_idle(&self, check: &str) -> bool {
-        self.judged.get(check).is_none_or(|count| *count == 0)
-    }
 }
