@@ -91,7 +91,6 @@ pub struct Scenario {
     #[default((100, 900))]
     pub gap_ms: (u64, u64),
     /// How the network between the replicas is made.
-    #[default(NetworkKind::Auto)]
     pub network: NetworkKind,
     /// From one replica to another and back, in milliseconds; only with the network `proxies`.
     pub round_trip_ms: u64,
@@ -115,7 +114,6 @@ pub struct Scenario {
     /// Topics of all of these together.
     pub fleet_topics: u64,
     /// Whether access control is enforced: `by-seed`, `open` or `enforced`.
-    #[default(AccessChoice::BySeed)]
     pub access: AccessChoice,
     /// Memory and descriptors are to stay flat, and the crowd is to keep its leases.
     pub soak: bool,

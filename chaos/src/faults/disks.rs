@@ -27,7 +27,7 @@ const STARTS_IN_VAIN: usize = 2;
 /// Between two looks.
 const LOOK_INTERVAL: Duration = Duration::from_millis(50);
 /// How much of a file is damaged: places, and bytes at each.
-const PLACES: u64 = 24;
+const PLACES: usize = 24;
 const PLACE_BYTES: usize = 512;
 
 /// Fills the small file system of the leader, or of a follower, and makes room again. Before that, a replica that has
@@ -101,7 +101,7 @@ pub(super) async fn damage(fault: &ActiveFault<'_>) -> Result<(), Error> {
     cluster.kill(node).await;
     let dir = cluster.local.data_dir(node).join("raft");
     let damaged = tokio::task::spawn_blocking(move || overwrite(&dir, choice)).await;
-    let (file, bytes) = damaged.map_err(Error::new)??;
+    let (file, bytes) = (damaged.map_err(Error::new)??, PLACES * PLACE_BYTES);
     cluster.start_replica(node, None).await?;
     let said = match await_end(testbed, node).await {
         Some(end) => {
@@ -120,14 +120,13 @@ pub(super) async fn damage(fault: &ActiveFault<'_>) -> Result<(), Error> {
     Ok(())
 }
 
-/// Overwrites places of the largest file; answers which, and how many bytes.
-fn overwrite(dir: &Path, choice: u64) -> Result<(PathBuf, u64), Error> {
+/// Overwrites places of the largest file, and returns its path.
+fn overwrite(dir: &Path, choice: u64) -> Result<PathBuf, Error> {
     let mut largest: Option<(u64, PathBuf)> = None;
     for entry in fs::read_dir(dir)? {
-        let entry = entry?;
-        let (length, path) = (entry.metadata()?.len(), entry.path());
-        if path.is_file() && largest.as_ref().is_none_or(|(most, _)| *most < length) {
-            largest = Some((length, path));
+        let path = entry?.path();
+        if path.is_file() {
+            largest = largest.max(Some((path.metadata()?.len(), path)));
         }
     }
     let (length, path) = largest.ok_or_else(|| Error::new("there are no files to damage"))?;
@@ -138,7 +137,7 @@ fn overwrite(dir: &Path, choice: u64) -> Result<(PathBuf, u64), Error> {
         file.write_all_at(&[random.below(256) as u8; PLACE_BYTES], at)?;
     }
     file.sync_all()?;
-    Ok((path, PLACES * PLACE_BYTES as u64))
+    Ok(path)
 }
 
 #[cfg(test)]
@@ -150,7 +149,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a temporary directory");
         fs::write(dir.path().join("small"), [0; 10]).expect("written");
         fs::write(dir.path().join("large"), vec![0; 100_000]).expect("written");
-        let (path, _) = overwrite(dir.path(), 1).expect("damaged");
+        let path = overwrite(dir.path(), 1).expect("damaged");
         assert!(path.ends_with("large"));
         let read = fs::read(path).expect("read");
         assert_eq!(read.len(), 100_000);
