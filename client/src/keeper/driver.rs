@@ -234,7 +234,7 @@ async fn perform(
             let is_elsewhere =
                 |error: &CallError| error.conflict() == Some(Conflict::LiveElsewhere);
             if answer.as_ref().is_err_and(is_elsewhere)
-                && is_registered_as_one_of(&client, broker, former).await
+                && is_registered_as_one_of(&client, broker, former).await.unwrap_or(false)
             {
                 tracing::info!(%broker, "replacing the registration of this disk's former process");
                 answer = client.register(broker, registration, true).await;
@@ -248,23 +248,35 @@ async fn perform(
         }
         Outgoing::Patch(patch) => Ok(client.patch_topics(broker, patch).await?.map(Reply::Patched)),
         Outgoing::Unregister { claim, epoch } => {
-            Ok(client.unregister(broker, Some(*claim), *epoch).await?.map(|_| Reply::Unregistered))
+            // A request without an epoch would also remove an older process that is alive. With `NO_EPOCH` it removes
+            // nobody, and if nobody is registered, it still fences off a late registration.
+            let unregister = |epoch| client.unregister(broker, Some(*claim), epoch);
+            let mut answer = unregister(epoch.or(Some(NO_EPOCH))).await;
+            if epoch.is_none()
+                && answer.as_ref().is_err_and(|error| error.conflict() == Some(Conflict::Moved))
+                && is_registered_as_one_of(client, broker, &[claim.incarnation]).await?
+            {
+                answer = unregister(None).await;
+            }
+            Ok(answer?.map(|_| Reply::Unregistered))
         }
     }
 }
 
-/// Whether the live registration was made by one of these processes. Heartbeats with an epoch that does not exist tell: the
-/// answer is `superseded` if the process is older than the registered one, 410 if it is newer, and `moved` if it is the
-/// registered one.
-async fn is_registered_as_one_of(client: &Client, broker: &BrokerIdentity, former: &[u64]) -> bool {
-    for incarnation in former.iter().rev() {
+/// Whether the live registration was made by one of these processes. It probes with heartbeats for an unused epoch. The
+/// answer is `moved` for the registered process, 410 for a newer one, and the error `superseded` for an older one.
+async fn is_registered_as_one_of(
+    client: &Client,
+    broker: &BrokerIdentity,
+    incarnations: &[u64],
+) -> Result<bool, CallError> {
+    for incarnation in incarnations.iter().rev() {
         let beat = Heartbeat { incarnation: Some(*incarnation), epoch: NO_EPOCH };
         match client.heartbeat(broker, beat).await {
-            Ok(_) => return true,
-            Err(error) if error.conflict() == Some(Conflict::Moved) => return true,
             Err(error) if error.status() == Some(410) => {}
-            Err(_) => return false,
+            Err(error) if error.conflict() != Some(Conflict::Moved) => return Err(error),
+            _ => return Ok(true),
         }
     }
-    false
+    Ok(false)
 }

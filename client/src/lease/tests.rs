@@ -271,7 +271,7 @@ fn who_was_never_registered_takes_nobody_away_when_it_leaves() {
         assert_eq!(lease.step(at), next);
     }
 
-    // Nobody knows what came of it: its own claim names what is to go.
+    // The outcome of its registration is unknown, so it has no epoch to name.
     let mut lease = self::lease();
     let (at, _) = refuse(&mut lease, Duration::ZERO, Refusal::Unknown);
     lease.leave();

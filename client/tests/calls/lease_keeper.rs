@@ -38,6 +38,7 @@ fn keeper_on(
 /// A cluster of this many replicas, and a keeper whose registration it has acknowledged.
 async fn registered(replicas: usize) -> (FakeCluster, LeaseKeeper) {
     let fake = FakeCluster::new(replicas);
+    fake.state().tables.index = 1; // As in a real cluster, no registration has the epoch 1.
     let keeper = keeper(&fake);
     until(&keeper, |status| status.epoch.is_some() && status.settled).await;
     (fake, keeper)
@@ -249,6 +250,21 @@ async fn unregisters_when_it_is_stopped_and_gives_up_in_time() {
     let cause = hanging.stop(Duration::from_secs(10)).await;
     assert_eq!(cause, StopCause::Asked { unregistered: true });
     assert!(fake.state().tables.live.is_none());
+}
+
+#[tokio::test(start_paused = true)]
+async fn after_an_unanswered_registration_it_unregisters_itself_and_no_other_process() {
+    // Only a process at the same address replaces the registered one.
+    for (address, remaining) in [("h:1", None), ("h:2", Some(7))] {
+        let (fake, _first) = registered(1).await;
+        fake.set_mode(0, Mode::Mute);
+        let second = keeper_on(Arc::new(Vec::new()), &fake, 8, address);
+        until(&second, |status| status.last_error.is_some()).await;
+        fake.set_mode(0, Mode::Up);
+        assert_eq!(second.stop(TTL).await, StopCause::Asked { unregistered: true });
+        let live = fake.state().tables.live.clone();
+        assert_eq!(live.and_then(|(live, _)| live.incarnation), remaining, "{address}");
+    }
 }
 
 #[tokio::test(start_paused = true)]
