@@ -91,7 +91,11 @@ impl Marks {
 impl HeldQueue {
     /// Reads the record at an offset. A broker tells only one pull that the group's offset was reset, and that may be
     /// this one. Then the queue goes on from the new offset, and its current request is cancelled.
-    async fn peek(self: &Arc<Self>, calls: &QueueCalls<'_>, offset: i64) -> Result<Pulled, Error> {
+    pub(super) async fn peek(
+        self: &Arc<Self>,
+        calls: &QueueCalls<'_>,
+        offset: i64,
+    ) -> Result<Pulled, Error> {
         let there = calls.peek(offset).await?;
         let PullResponse { next_begin_offset: to, min_offset, max_offset, .. } = there.offsets;
         let is_expired = offset < min_offset && to == min_offset;

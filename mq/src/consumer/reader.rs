@@ -24,6 +24,8 @@ const LOCK_RENEWAL: Duration = Duration::from_secs(10);
 /// Progress is stored this often even if it has not changed. A former holder of the queue may have overwritten it, and a
 /// stock broker that is killed forgets its last seconds.
 const STORE_AGAIN: Duration = Duration::from_secs(10);
+/// How often a queue with a full buffer is checked for a reset.
+const PEEK_EVERY: Duration = Duration::from_secs(3);
 /// A warning names the message that has held up a full buffer for this long.
 const STUCK_AFTER: Duration = Duration::from_secs(60);
 /// The pause after a failure doubles between these two.
@@ -226,15 +228,7 @@ async fn pull(
 ) -> Result<(), Error> {
     let settings = &held.shared.settings;
     let (from, room) = held.with(|state| (state.window.next(), state.window.room(settings.buffer)));
-    let Some(room) = room else {
-        let before = held.progress();
-        if timeout(STUCK_AFTER, held.until(Awaited::Room)).await.is_err()
-            && held.progress() == before
-        {
-            tracing::warn!(queue = %held.queue, offset = before, "no more is pulled until this message is finished");
-        }
-        return Ok(());
-    };
+    let Some(room) = room else { return wait_for_room(held).await };
     let (calls, asked_at) = (held.calls()?, Instant::now());
     let connection = calls.connection().await?;
     if !held.may_pull(from, connection, request).await? {
@@ -269,6 +263,26 @@ async fn pull(
     // A broker that is stopping answers at once with nothing. It is not asked in a tight loop.
     if next <= from {
         sleep(PAUSE_MIN.saturating_sub(asked_at.elapsed())).await;
+    }
+    Ok(())
+}
+
+/// Waits while the buffer is full. An operator may reset the offset to skip a message that holds it up, and a broker
+/// tells that only to a pull. So this peeks at the queue's end from time to time.
+async fn wait_for_room(held: &Arc<HeldQueue>) -> Result<(), Error> {
+    let (before, began) = (held.progress(), Instant::now());
+    while timeout(PEEK_EVERY, held.until(Awaited::Room)).await.is_err() {
+        let end = held.with(|state| state.end.unwrap_or(state.window.next()));
+        let end = held.peek(&held.calls()?, end).await?.offsets.max_offset;
+        held.with(|state| state.end = Some(end));
+        held.note(None);
+        if held.progress() != before {
+            break;
+        }
+        if began.elapsed() >= STUCK_AFTER {
+            tracing::warn!(queue = %held.queue, offset = before, "no more is pulled until this message is finished");
+            break;
+        }
     }
     Ok(())
 }

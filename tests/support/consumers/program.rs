@@ -330,20 +330,36 @@ async fn starts(mq: &Client) {
     gets(&mut last, &["first of a new topic"]).await;
 }
 
-/// An operator sets a running group back, as `mqadmin resetOffsetByTime` does. `broker` speaks plain text.
+/// An operator moves a running group back and forth, as `mqadmin resetOffsetByTime` does. `broker` speaks plain text.
 pub(crate) async fn follows_a_reset(mq: &Client, broker: &str) {
+    let reaches = async |group, offset| {
+        let progress = async || stored(mq, group, "replayed").await.ok_or("none");
+        until_seen("the progress is stored", progress, |at| *at == offset).await;
+    };
+    let reset = async |group: &str, time_ms: i64| {
+        let ext = ExtFields::new().with("group", group).with("topic", "replayed");
+        let ext = ext.with("timestamp", time_ms).with("isForce", true).with("queueId", -1);
+        let reset = RemotingCommand::request(request::INVOKE_BROKER_TO_RESET_OFFSET).with_ext(ext);
+        let answer = client().invoke(broker, reset, PATIENCE).await.expect("an answer");
+        assert_eq!(answer.code, 0, "{answer:?}");
+    };
     let producer = topic_with(mq, "replayed", &["a", "b"]).await;
     let mut consumer = member(mq, "replay", "replayed").await;
     gets(&mut consumer, &["a", "b"]).await;
-    let progress = async || stored(mq, "replay", "replayed").await.ok_or("none");
-    until_seen("the progress is stored", progress, |at| *at == 2).await;
-    let ext = ExtFields::new().with("group", "replay").with("topic", "replayed");
-    let ext = ext.with("timestamp", 1).with("isForce", true).with("queueId", -1);
-    let reset = RemotingCommand::request(request::INVOKE_BROKER_TO_RESET_OFFSET).with_ext(ext);
-    let answer = client().invoke(broker, reset, PATIENCE).await.expect("an answer");
-    assert_eq!(answer.code, 0, "{answer:?}");
+    reaches("replay", 2).await;
+    reset("replay", 1).await;
     // This ends the pull that a stock broker holds. The message may be delivered before the reset is known, too.
     producer.send(&Message::new("replayed", "c")).await.expect("sent");
     while take(&mut consumer).await != "a" {}
     gets(&mut consumer, &["b", "c"]).await;
+
+    // This member pulls nothing more, because the message at which it is stuck fills its buffer.
+    let stuck = mq.consumer("stuck").subscribe("replayed", "*").buffer(1, 1024);
+    let mut stuck = stuck.start().await.expect("started");
+    gets(&mut stuck, &["a"]).await;
+    let _unfinished = next(&mut stuck).await;
+    reaches("stuck", 1).await;
+    reset("stuck", -1).await;
+    producer.send(&Message::new("replayed", "d")).await.expect("sent");
+    gets(&mut stuck, &["d"]).await;
 }
