@@ -9,7 +9,7 @@
 //! | `in_sync.rs` | what a master confirms, asks for and refuses (pure) |
 //! | `mastership.rs`, `ha_port.rs` | a master carries that out, and sends its log |
 //! | `copying.rs` | a slave cuts its log, and copies the master's |
-//! | `tables.rs` | topics, groups and offsets go along |
+//! | `tables.rs`, `table_changes.rs` | a slave copies topics, groups and offsets; their changes also go through the log |
 //! | `slave_reads.rs` | consumers that are far behind are sent to a slave |
 //! | `reports.rs` | what `mqadmin` and the metrics tell of the copies |
 //! | `wire.rs` | the frames of RocketMQ's HA protocol (pure) |
@@ -25,6 +25,7 @@ mod member;
 mod reports;
 mod slave_reads;
 mod storing;
+mod table_changes;
 mod tables;
 mod wire;
 

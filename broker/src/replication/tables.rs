@@ -1,97 +1,38 @@
 //! Topics, consumer groups, offsets and the progress of delayed messages go from the master to its slaves.
 //!
-//! A slave asks for all of them again and again, as RocketMQ's do (21, 201, 43, 45). That alone would lose what changed
-//! just before a failover. So our master also writes each change of a topic or a group, and each offset reset, into its
-//! log, where it is confirmed like a message. Source: RocketMQ `SlaveSynchronize`.
+//! A slave asks for all of them again and again, as RocketMQ's do (21, 201, 43, 45), and applies the changes that it
+//! finds in the log (`table_changes.rs`). Source: RocketMQ `SlaveSynchronize`.
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
 use signpost_remoting::body::group::AllGroups;
+use signpost_remoting::body::json;
 use signpost_remoting::body::replication::BrokerEpochs;
-use signpost_remoting::body::{SubscriptionGroup, json};
 use signpost_remoting::{RemotingCommand, request, response};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
 
 use super::Replication;
-use crate::attributes::Attributes;
 use crate::names;
 use crate::refused::Refused;
 use crate::schedule::DeliveryProgress;
 use crate::service::Service;
 use crate::store::Piece;
-use crate::topics::{QUEUES_MAX, Topic, TopicListing};
+use crate::topics::{QUEUES_MAX, TopicListing};
 
 /// The pause between two copies of the offsets. Large tables are asked for less often.
 const COPY_EVERY: Duration = Duration::from_secs(1);
 /// One in this many copies includes the topics and groups.
 const SETTINGS_EVERY: u32 = 5;
 const ASK_TIMEOUT: Duration = Duration::from_secs(3);
-/// The most queues in one record of a reset. This many fit into the smallest segment.
-const RESET_QUEUES_MAX: usize = 1024;
-
-/// A change as the log has it. `None` means that the topic or the group was deleted.
-#[derive(Debug, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-enum TableChange {
-    Topic(String, Option<Topic>, Attributes),
-    Group(String, Option<SubscriptionGroup>),
-    Reset { group: String, topic: String, offsets: BTreeMap<i32, i64> },
-}
 
 impl Service {
-    /// Writes into the log what a topic is like now, if this broker is in a group. That happens at once; the future only
-    /// waits until the slaves have it.
-    pub(crate) fn share_topic(&self, name: &str) -> impl Future<Output = Result<(), Refused>> {
-        self.share(|| {
-            TableChange::Topic(name.to_owned(), self.topics.get(name), self.attributes.of(name))
-        })
-    }
-
-    /// The same for a consumer group.
-    pub(crate) fn share_group(&self, name: &str) -> impl Future<Output = Result<(), Refused>> {
-        self.share(|| TableChange::Group(name.to_owned(), self.groups.get(name)))
-    }
-
-    /// Resets a consumer group's offsets in a topic, and waits until the slaves have that.
-    pub(crate) async fn reset_and_share(
-        &self,
-        group: &str,
-        topic: &str,
-        offsets: &BTreeMap<i32, i64>,
-    ) -> Result<(), Refused> {
-        self.offsets.reset(group, topic, offsets)?;
-        self.held.wake(topic, None);
-        let current = |id: &i32| Some((*id, self.offsets.get(group, topic, *id)?));
-        for queues in Vec::from_iter(offsets.keys().copied()).chunks(RESET_QUEUES_MAX) {
-            let shared = self.share(|| {
-                let offsets = queues.iter().filter_map(current).collect();
-                TableChange::Reset { group: group.to_owned(), topic: topic.to_owned(), offsets }
-            });
-            shared.await?;
-        }
-        Ok(())
-    }
-
-    fn share(&self, look: impl Fn() -> TableChange) -> impl Future<Output = Result<(), Refused>> {
-        let stored = self.replication.as_ref().map(|replication| {
-            // Of two records about one name the later one must have the later state.
-            let _in_order = replication.sharing.lock();
-            self.storing(|store| store.append_table_change(json::standard(&look()).into()))
-        });
-        async move {
-            let Some(stored) = stored else { return Ok(()) };
-            Ok(stored?.wait().await.map(drop)?)
-        }
-    }
-
     /// Makes the tables fit the log, before this broker serves as the master.
     pub(super) async fn reconcile_tables(self: &Arc<Self>, group: &Replication) -> io::Result<()> {
         // A stock master has not told of its last topics, and a registration without them would hide their messages.
@@ -155,36 +96,31 @@ impl<'a> MasterTables<'a> {
 
     /// Keeps them up to date, for ever.
     pub(super) async fn follow(&self) {
-        tokio::join!(self.follow_tables(), self.follow_progress());
-    }
-
-    async fn follow_progress(&self) {
-        let mut has_warned = false;
-        loop {
-            if let (Err(refused), ()) = tokio::join!(self.copy_progress(), sleep(COPY_EVERY))
-                && !std::mem::replace(&mut has_warned, true)
-            {
-                warn_not_copied(self.address, &refused);
+        let first_failure = Once::new();
+        let report = |copied: Result<(), Refused>| {
+            if let Err(refused) = copied {
+                first_failure.call_once(|| warn_not_copied(self.address, &refused));
             }
-        }
-    }
-
-    async fn follow_tables(&self) {
-        let (mut took, mut has_warned) = (Duration::ZERO, false);
-        for round in 1_u32.. {
-            sleep(COPY_EVERY.max(took * 10).min(ASK_TIMEOUT * 3)).await;
-            let began = Instant::now();
-            let mut copied = self.copy_offsets().await;
-            if round.is_multiple_of(SETTINGS_EVERY) {
-                copied = copied.and(self.copy_settings().await);
+        };
+        let tables = async {
+            let mut took = Duration::ZERO;
+            for round in 1_u32.. {
+                sleep(COPY_EVERY.max(took * 10).min(ASK_TIMEOUT * 3)).await;
+                let began = Instant::now();
+                report(self.copy_offsets().await);
+                if round.is_multiple_of(SETTINGS_EVERY) {
+                    report(self.copy_settings().await);
+                }
+                took = began.elapsed();
             }
-            took = began.elapsed();
-            if let Err(refused) = copied
-                && !std::mem::replace(&mut has_warned, true)
-            {
-                warn_not_copied(self.address, &refused);
+        };
+        // This waits for the log, and must not hold up the other tables meanwhile.
+        let progress = async {
+            loop {
+                report(tokio::join!(self.copy_progress(), sleep(COPY_EVERY)).0);
             }
-        }
+        };
+        tokio::join!(tables, progress);
     }
 
     /// Warns if the master acknowledges sends by another rule than this member will after a failover. Returns whether the
@@ -286,7 +222,7 @@ impl<'a> MasterTables<'a> {
         let taken = async {
             for (offset, change) in changes.iter().filter(|(offset, _)| *offset >= *as_of) {
                 match serde_json::from_slice(change) {
-                    Ok(change) => self.take(change).await?,
+                    Ok(change) => service.apply_table_change(change).await?,
                     // A later release may have written it.
                     Err(error) => {
                         tracing::warn!(offset, %error, "a change of the tables is not understood")
@@ -302,23 +238,6 @@ impl<'a> MasterTables<'a> {
             service.deletions.add(&name, offset).await
         };
         taken.await.map_err(|refused: Refused| io::Error::other(refused.remark))
-    }
-
-    async fn take(&self, change: TableChange) -> Result<(), Refused> {
-        let service = self.service;
-        match change {
-            TableChange::Topic(name, topic, attributes) => {
-                service.attributes.set(&name, attributes).await?;
-                let Some(topic) = topic else { return service.topics.remove(&name).await };
-                service.topics.change(&name, |_| Ok(Some(topic))).await.map(drop)
-            }
-            TableChange::Group(_, Some(group)) => service.groups.set(group).await,
-            TableChange::Group(name, None) => service.groups.remove(&name).await,
-            TableChange::Reset { group, topic, offsets } => {
-                service.offsets.reset(&group, &topic, &offsets)?;
-                service.offsets.flushed().await
-            }
-        }
     }
 }
 
