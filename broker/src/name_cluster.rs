@@ -22,7 +22,7 @@ use tokio::sync::{Mutex as AsyncMutex, MutexGuard, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::refused::Refused;
-use crate::topics::{Topic, perm};
+use crate::topics::{Topic, TopicFile, perm};
 
 /// One lookup waits at most this long for the name cluster.
 const LOOKUP_TIMEOUT: Duration = Duration::from_millis(500);
@@ -71,9 +71,6 @@ pub(crate) struct NameCluster {
     /// Topics that this broker has created and the name cluster has not confirmed yet. Topics that were on disk at the
     /// start count as confirmed.
     pub(crate) unconfirmed: TopicSet,
-    /// Topics that an operator has changed or deleted at this broker. Each stays here until the name cluster has
-    /// acknowledged the change, because until then the name cluster may still return the old topic.
-    pub(crate) changed_here: TopicSet,
     /// Topics whose deletion the name cluster has ordered and this broker has not finished. The broker refuses new messages
     /// for them, because a retry of the deletion would delete these too. This repeats what `TopicChanges` knows, for sends
     /// to read without its lock.
@@ -98,7 +95,6 @@ impl NameCluster {
             // This value means "not registered". The broker's start replaces it.
             lease: watch::Sender::default().subscribe(),
             unconfirmed: TopicSet::default(),
-            changed_here: TopicSet::default(),
             being_deleted: TopicSet::default(),
             failed_changes: Mutex::default(),
             catching_up: AsyncMutex::default(),
@@ -149,14 +145,14 @@ impl NameCluster {
 
     /// Returns whether the name cluster has acknowledged this broker's registration and all its changes, including those of
     /// this topic. It waits up to `LOOKUP_TIMEOUT` for that.
-    pub(crate) async fn is_up_to_date(&self, topic: &str) -> bool {
+    pub(crate) async fn is_up_to_date(&self, topics: &TopicFile, topic: &str) -> bool {
         let mut lease = self.lease.clone();
         let acknowledged = async {
             while lease.wait_for(|status| status.settled).await.is_ok() {
-                if !self.changed_here.has(topic) {
+                if topics.is_acknowledged(topic).await {
                     return true;
                 }
-                // `report_topics` has not received the change yet, or has not yet removed it from `changed_here`.
+                // `report_topics` has not seen the change yet, or its acknowledgement.
                 sleep(LOOKUP_INTERVAL).await;
             }
             false

@@ -153,8 +153,8 @@ impl<T: Table> TableFile<T> {
     }
 
     /// Shows the table to `look` between two changes.
-    pub(crate) async fn between_changes(&self, look: impl FnOnce(&T)) {
-        look(&self.written.lock().await.table);
+    pub(crate) async fn between_changes<R>(&self, look: impl FnOnce(&T) -> R) -> R {
+        look(&self.written.lock().await.table)
     }
 
     /// Sets an entry; `None` removes it.

@@ -1,7 +1,5 @@
 //! Tells the name cluster, and the slaves, of each change of the topic table.
 
-use std::collections::BTreeSet;
-
 use signpost_client::{LeaseKeeper, LeaseStatus, TopicChange};
 use tokio::sync::{mpsc, watch};
 
@@ -16,9 +14,8 @@ pub(crate) async fn report_topics(
     as_master: Option<(i32, &watch::Sender<LeaseStatus>)>,
 ) {
     let mut status = keeper.status();
-    // Topics whose changes have been reported, and not acknowledged yet. A former role may have left some.
-    let left = as_master.map(|_| service.name_cluster.changed_here.all());
-    let mut reported: BTreeSet<String> = left.into_iter().flatten().collect();
+    // The table's counter after the last change that the keeper has got.
+    let mut reported = 0;
     loop {
         let now = status.borrow_and_update().clone();
         if now.stopped.is_some() {
@@ -26,9 +23,7 @@ pub(crate) async fn report_topics(
             return;
         }
         if now.settled {
-            for topic in std::mem::take(&mut reported) {
-                service.name_cluster.changed_here.remove(&topic);
-            }
+            service.topics.acknowledge(reported);
         }
         if let Some((_, lease)) = as_master {
             lease.send_replace(now);
@@ -41,8 +36,8 @@ pub(crate) async fn report_topics(
                 for topic in change.topics.keys() {
                     // Slaves also ask for the whole table, so they get it if this fails.
                     drop(service.share_topic(topic));
-                    reported.insert(topic.clone());
                 }
+                reported = change.data_version.map_or(reported, |version| version.counter);
                 keeper.change_topics(change);
             }
             Ok(()) = status.changed() => {}

@@ -7,7 +7,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use parking_lot::{RwLock, RwLockReadGuard};
+use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use serde::{Deserialize, Serialize};
 use signpost_client::TopicChange;
 use signpost_client::types::TopicConfig;
@@ -164,6 +164,8 @@ pub(crate) struct TopicFile {
     removal_lock: RwLock<()>,
     limit: usize,
     changes: mpsc::UnboundedSender<TopicChange>,
+    /// The topics whose last change the name cluster has not acknowledged, each with the table's counter after it.
+    unacknowledged: Arc<Mutex<BTreeMap<String, i64>>>,
 }
 
 impl TopicFile {
@@ -175,7 +177,8 @@ impl TopicFile {
     ) -> io::Result<Self> {
         let prepare = |table: &mut TopicTable| table.add_system_topics(config);
         let file = TableFile::open(path, "topic table", prepare)?;
-        Ok(Self { file, removal_lock: RwLock::default(), limit: config.topics_max, changes })
+        let (removal_lock, unacknowledged) = Default::default();
+        Ok(Self { file, removal_lock, limit: config.topics_max, changes, unacknowledged })
     }
 
     /// The table as it is now.
@@ -238,6 +241,16 @@ impl TopicFile {
         self.file.between_changes(self.report(name)).await;
     }
 
+    /// Whether the name cluster has acknowledged all changes of this topic that anybody may have seen.
+    pub(crate) async fn is_acknowledged(&self, name: &str) -> bool {
+        self.file.between_changes(|_| !self.unacknowledged.lock().contains_key(name)).await
+    }
+
+    /// Stops waiting for the acknowledgement of the changes up to this counter of the table.
+    pub(crate) fn acknowledge(&self, counter: i64) {
+        self.unacknowledged.lock().retain(|_, changed| *changed > counter);
+    }
+
     /// Writes the table in one file; see [`TableFile::finish`].
     pub(crate) fn finish(&self) {
         self.file.finish();
@@ -247,7 +260,9 @@ impl TopicFile {
     /// all topics.
     fn report(&self, name: &str) -> impl FnOnce(&TopicTable) + Send + 'static + use<> {
         let (changes, name) = (self.changes.clone(), name.to_owned());
+        let unacknowledged = self.unacknowledged.clone();
         move |table| {
+            unacknowledged.lock().insert(name.clone(), table.data_version.counter);
             let topic = table.topics.get(&name).map(Into::into);
             let data_version = Some(table.data_version.into());
             let _ = changes.send(TopicChange { topics: [(name, topic)].into(), data_version });
@@ -366,6 +381,18 @@ mod tests {
         put("U", 1).await.unwrap_err();
         put("T", 2).await.expect("a change is always possible");
         assert_eq!(file.table().data_version.counter, 3);
+    }
+
+    #[tokio::test]
+    async fn an_acknowledgement_does_not_count_for_a_later_change() {
+        let directory = tempfile::tempdir().unwrap();
+        let (file, mut told) = open(&directory.path().join("topics.json"));
+        file.change("T", |_| Ok(Some(topic_of(1, 6)))).await.unwrap();
+        file.remove("T").await.unwrap();
+        for is_last in [false, true] {
+            file.acknowledge(told.recv().await.unwrap().data_version.unwrap().counter);
+            assert_eq!(file.is_acknowledged("T").await, is_last);
+        }
     }
 
     #[tokio::test]

@@ -90,10 +90,15 @@ impl Member {
                 if roles.master == Some(member) {
                     return self.lead(service, &roles, changes).await;
                 }
+                // A slave registers no topics.
+                let discarding = async {
+                    while changes.recv().await.is_some() {
+                        service.topics.acknowledge(i64::MAX);
+                    }
+                };
                 tokio::select! {
                     ended = self.follow(service, &roles) => ended,
-                    // A slave registers no topics.
-                    () = async { while changes.recv().await.is_some() {} } => Ok(()),
+                    () = discarding => Ok(()),
                 }
             };
             let is_replaced = |now: &GroupRoles| now.master_epoch > roles.master_epoch;
@@ -167,6 +172,7 @@ impl Member {
         // The registration holds all changes so far.
         while changes.try_recv().is_ok() {}
         let table = service.topics.table();
+        service.topics.acknowledge(table.data_version.counter);
         let version = DataVersion { state_version: epoch.into(), ..table.data_version.into() };
         let registration = Registration {
             data_version: Some(version),

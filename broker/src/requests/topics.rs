@@ -17,7 +17,7 @@ use crate::names;
 use crate::refused::{Answer, Refused, done};
 use crate::service::Service;
 use crate::topic_changes::{LogPosition, TopicChanges};
-use crate::topics::{self, ListedTopic, QUEUES_MAX, Topic, TopicListing, TopicTable, perm};
+use crate::topics::{self, ListedTopic, QUEUES_MAX, Topic, TopicListing, perm};
 
 /// The name cluster calls all brokers of a topic before it lists a failed deletion as pending. This is ample time for that.
 const LISTED_WITHIN: Duration = Duration::from_secs(10);
@@ -162,21 +162,14 @@ impl Service {
         if position.is_some() {
             // The name cluster had this change first.
             self.name_cluster.unconfirmed.remove(name);
-            self.name_cluster.changed_here.remove(name);
         } else if is_new {
             self.name_cluster.unconfirmed.add(name);
         }
-        let decide = |table: &TopicTable| {
-            if position.is_none() && table.topics.get(name) != Some(&topic) {
-                self.name_cluster.changed_here.add(name);
-            }
-            Ok(Some(topic))
-        };
-        let changed = self.topics.change(name, decide).await;
+        let changed = self.topics.change(name, |_| Ok(Some(topic))).await;
         if changed.is_err() && self.topics.get(name).is_none() {
             self.name_cluster.unconfirmed.remove(name);
         }
-        changed.inspect_err(|_| self.name_cluster.changed_here.remove(name))?;
+        changed?;
         self.attributes.set(name, attributes).await?;
         self.share_topic(name).await?;
         self.record_change(&mut changes, name, position);
@@ -202,12 +195,7 @@ impl Service {
             self.name_cluster.being_deleted.add(name);
         }
         self.may_store()?;
-        // Even if the name cluster has ordered this, a registration may have brought the topic back there meanwhile.
-        if self.topics.get(name).is_some() {
-            self.name_cluster.changed_here.add(name);
-        }
-        let removed = self.topics.remove(name).await;
-        removed.inspect_err(|_| self.name_cluster.changed_here.remove(name))?;
+        self.topics.remove(name).await?;
         self.attributes.set(name, Attributes::new()).await?;
         self.name_cluster.unconfirmed.remove(name);
         self.offsets.forget(|topic, _| topic == name);

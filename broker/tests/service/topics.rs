@@ -170,6 +170,9 @@ async fn a_send_does_not_bring_back_a_topic_that_an_operator_has_deleted() {
     stage.names.asked.lock().is_read_only = true;
     assert_eq!(operator.call(215, &[("topic", "T")]).await.code, 0);
     assert_eq!(stage.producer().send("T", 1, "x").await.code, response::TOPIC_NOT_EXIST);
+    // The registration of the former process still has the topic.
+    let stage = stage.crash().await;
+    assert_eq!(stage.producer().send("T", 1, "x").await.code, response::TOPIC_NOT_EXIST);
 }
 
 #[tokio::test]
