@@ -169,7 +169,8 @@ impl Evidence {
             let behind_ms =
                 of.probed.open_ms.zip(last).map(|(open, last)| open.saturating_sub(last));
             let is_stale = is_refused && behind_ms > Some(STALE_CONNECTION_AFTER_MS);
-            of.state == Some(ConnectionState::Open) && !is_stale
+            // The probe is the later question, so it may find a connection that is new.
+            (of.state == Some(ConnectionState::Open) || of.probed.open_ms.is_some()) && !is_stale
         })
     }
 

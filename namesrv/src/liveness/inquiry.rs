@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::slice;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -82,7 +83,11 @@ impl NameService {
 
     fn conclude(&self, round: &Round, brokers: &[(BrokerKey, Index)], suspects: Vec<Suspect>) {
         let now = Instant::now();
-        let judge = |suspect: Suspect| {
+        let judge = |mut suspect: Suspect| {
+            // It may have connected to this replica while the others were asked.
+            if self.connection_states(slice::from_ref(&suspect.key)) == [ConnectionState::Open] {
+                suspect.observation(round.leader).state = Some(ConnectionState::Open);
+            }
             if let Some(heard) = suspect.heard {
                 self.liveness.disconnected.lock().heard(&suspect.key, heard);
             }
@@ -209,7 +214,7 @@ impl NameService {
             .epoch;
         let deadline = Instant::now() + ANSWER_TIMEOUT;
         let members = self.log.status().members;
-        let keys = std::slice::from_ref(key);
+        let keys = slice::from_ref(key);
         let asked =
             members.iter().map(|member| self.ask_connection_states(member.id, keys, deadline));
         let answers = join_all(asked).await;

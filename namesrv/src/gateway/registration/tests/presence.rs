@@ -111,6 +111,24 @@ async fn a_firewall_that_begins_to_reject_removes_no_broker_that_is_present() {
     scene.lives_on().await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_broker_that_returns_within_its_grace_stays_although_the_members_were_asked_before() {
+    for replica in [1, 2] {
+        let scene = ClusterScene::new();
+        let epoch = register(&scene, 1, HOST).await;
+        let (first, second) = tokio::join!(present(&scene, 1, epoch), present(&scene, 2, epoch));
+        scene.take_down(3);
+        scene.hosts.set(Port::Refuses);
+        // The inquiry waits for replica 3 from 1 s to 1.2 s. The grace ends at 1.15 s.
+        first.abort();
+        sleep(Duration::from_millis(150)).await;
+        second.abort();
+        sleep(Duration::from_millis(950)).await;
+        let _third = present(&scene, replica, epoch).await;
+        scene.lives_on().await;
+    }
+}
+
 /// A registration by hand, or by the first release, may name an address where nobody listens.
 #[tokio::test(start_paused = true)]
 async fn connections_of_earlier_registrations_remove_none_that_has_shown_no_presence() {
