@@ -71,7 +71,7 @@ impl NameService {
             let change = tokio::time::timeout(2 * INTERVAL, changes.recv()).await;
             let now = controller.now();
             match change {
-                Ok(Ok(change)) if matches!(change.what, Began | Unregistered) => {
+                Ok(Ok(Some(change))) if matches!(change.what, Began | Unregistered) => {
                     let at = (change.what == Unregistered).then_some(now);
                     let (name, address) = (&change.key.name, &change.address);
                     if controller.heartbeats.lock().set_unregistered(name, address, at) {

@@ -159,6 +159,14 @@ impl FakeLog {
         Applied { index, outcome }
     }
 
+    /// Replaces the tables with those of another replica.
+    pub fn install_snapshot_of(&self, other: &Self) {
+        let (mut state, other) = (self.state.lock(), other.state.lock());
+        state.last_index = other.last_index;
+        state.machine.restore(other.last_index, &mut other.machine.freeze()).expect("a snapshot");
+        state.machine.publish(other.last_index);
+    }
+
     /// A leader, this replica or another, begins a term with its first entry.
     pub fn begin_term(&self, term: Term, leader: NodeId) {
         self.append_blank();

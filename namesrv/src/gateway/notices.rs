@@ -38,9 +38,9 @@ pub(super) fn spawn(service: &Arc<NameService>) {
             let change = changes.recv().await;
             let view = watched.reads().view_unchecked();
             let names: BTreeSet<Name> = match change {
-                Ok(change) => [change.key.name.as_str().into()].into(),
+                Ok(Some(change)) => [change.key.name.as_str().into()].into(),
                 // Some changes were missed, so any group may have changed.
-                Err(RecvError::Lagged(_)) => {
+                Ok(None) | Err(RecvError::Lagged(_)) => {
                     let now = view.tables.brokers().map(|(name, _)| name);
                     groups.keys().chain(now).cloned().collect()
                 }

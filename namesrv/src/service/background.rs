@@ -96,7 +96,10 @@ impl NameService {
             for change in &changes.registrations {
                 service.record(change);
                 // It is no error if nobody listens.
-                service.registrations.send(change.clone()).ok();
+                service.registrations.send(Some(change.clone())).ok();
+            }
+            if changes.everything {
+                service.registrations.send(None).ok();
             }
         })
     }

@@ -178,9 +178,9 @@ async fn who_holds_connections_hears_of_each_removal_with_cause_and_index() {
     let mut changes = service.registrations.subscribe();
     let applied = log.apply(RouteCommand::Register(registration("a", 1, &["T"])));
     sleep(Duration::from_secs(150)).await;
-    let began = changes.recv().await.expect("it began");
+    let began = changes.recv().await.ok().flatten().expect("it began");
     assert_eq!((began.index, began.epoch), (applied.index, applied.index));
-    let expired = changes.recv().await.expect("it expired");
+    let expired = changes.recv().await.ok().flatten().expect("it expired");
     assert_eq!(*expired.key, master("a"));
     assert_eq!(expired.index, log.last_index());
     assert_eq!(expired.what, RegistrationEvent::Expired(ExpiryCause::Silent));

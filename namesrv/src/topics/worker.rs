@@ -55,10 +55,10 @@ impl NameService {
             tokio::select! {
                 () = sleep(INTERVAL) => {}
                 change = registrations.recv() => match change {
-                    Ok(change) if matches!(change.what, RegistrationEvent::Began) => {
+                    Ok(Some(change)) if matches!(change.what, RegistrationEvent::Began) => {
                         retries.remove(&change.key.name);
                     }
-                    Err(RecvError::Lagged(_)) => retries.clear(),
+                    Ok(None) | Err(RecvError::Lagged(_)) => retries.clear(),
                     _ => continue,
                 }
             }

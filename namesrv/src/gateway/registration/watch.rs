@@ -15,12 +15,12 @@ use crate::routes::{RegistrationChange, RegistrationEvent};
 /// have ended.
 pub(super) async fn follow(
     registrations: Arc<Registrations>,
-    mut changes: Receiver<RegistrationChange>,
+    mut changes: Receiver<Option<RegistrationChange>>,
 ) {
     let service = &registrations.service;
     loop {
         match changes.recv().await {
-            Ok(change) => match change.what {
+            Ok(Some(change)) => match change.what {
                 RegistrationEvent::Began => {
                     // An HTTP registration inherits no connection. Its first one is the broker's presence request.
                     let view = service.reads().view_unchecked();
@@ -41,8 +41,8 @@ pub(super) async fn follow(
                     service.liveness.connections.lock().forget(&change.key, change.epoch);
                 }
             },
-            Err(RecvError::Lagged(missed)) => {
-                tracing::debug!(missed, "too many registrations changed at once: looking at all");
+            Ok(None) | Err(RecvError::Lagged(_)) => {
+                tracing::debug!("changes of registrations were missed: looking at all");
                 let view = service.reads().view_unchecked();
                 let is_live = |key: &BrokerKey, epoch: Index| {
                     // The registration may be newer than these tables.

@@ -9,7 +9,7 @@ use tokio::time::sleep;
 use super::scene::{ClusterScene, Port, Wires};
 use crate::alarms::MASS_EXPIRY;
 use crate::fake_log::stock_broker::{Stock, stock};
-use crate::fake_log::{Calls, master};
+use crate::fake_log::{Calls, expiry, master};
 use crate::routes::command::{BrokerKey, ExpiryCause, RouteCommand};
 
 const GRACE: Duration = Duration::from_secs(1);
@@ -203,6 +203,18 @@ async fn when_too_many_leave_at_once_the_brake_holds_before_the_first_is_gone() 
     operator.release_alarm(MASS_EXPIRY.into(), deadline).await.expect("it stood");
     scene.until(Duration::from_secs(5), |scene| scene.leader().log.expiries() == 11).await;
     drop(staying);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_that_learns_of_an_expiry_from_a_snapshot_closes_the_connection() {
+    let scene = ClusterScene::new();
+    let mut wires = scene.listening(&[2], &stock()).await;
+    let (leader, follower) = (&scene.leader().log, &scene.replica(2).log);
+    follower.install_snapshot_of(leader);
+    assert!(!wires.to(2).closes_within(GRACE).await);
+    leader.apply(expiry(master("a"), scene.epoch("a").expect("registered")));
+    follower.install_snapshot_of(leader);
+    assert!(wires.to(2).closes_within(GRACE).await);
 }
 
 #[tokio::test(start_paused = true)]
