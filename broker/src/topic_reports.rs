@@ -5,8 +5,8 @@ use tokio::sync::{mpsc, watch};
 
 use crate::service::Service;
 
-/// Reports the changes of topics until another process supersedes this one. `as_master` has the epoch of a group's master,
-/// and gets the state of its registration.
+/// Reports the changes of topics until another process supersedes this one. In a group, `as_master` holds the
+/// master epoch and a channel for the lease's status.
 pub(crate) async fn report_topics(
     service: &Service,
     keeper: &LeaseKeeper,
@@ -19,7 +19,7 @@ pub(crate) async fn report_topics(
     loop {
         let now = status.borrow_and_update().clone();
         if now.stopped.is_some() {
-            // Nobody has asked it to stop, so this is the other cause.
+            // No stop was requested, so this process is superseded.
             return;
         }
         if now.settled {

@@ -80,7 +80,7 @@ impl LeaseKeeper {
         Self::start_on(Arc::new(Vec::new()), client, broker, registration, options)
     }
 
-    /// The same for a process on a disk that earlier processes have used. If this process has another address than a killed
+    /// Like [`Self::start`], on a disk that earlier processes have used. If this process has another address than a killed
     /// one, it replaces that registration at once. It does not replace the registration of a process on another disk. It
     /// continues under a higher incarnation if the name service knows one above its own and the broker is not registered.
     #[must_use]
@@ -130,7 +130,7 @@ impl LeaseKeeper {
 
     /// Reports a change of the broker's topics. [`LeaseStatus::settled`] tells when it has been acknowledged.
     pub fn change_topics(&self, change: TopicChange) {
-        // Both happen under the lock of the status, as in `publish`. So a caller that waits for `settled` after this also
+        // The status's lock covers both lines, as in `publish`. So a caller that waits for `settled` after this also
         // waits for this change. Sending fails only after the keeper has stopped.
         self.status_sender.send_modify(|status| {
             status.settled = false;

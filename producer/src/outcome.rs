@@ -22,7 +22,7 @@ pub struct Sent {
     pub queue_offset: i64,
     /// How safely it is stored.
     pub status: SendStatus,
-    /// The number of attempts. If the outcome of an earlier one is unknown, the message may be stored twice.
+    /// Which attempt has stored the message. If the outcome of another one is unknown, the message may be stored twice.
     pub attempts: u32,
 }
 
@@ -77,7 +77,7 @@ pub enum Cause {
     /// The message itself.
     #[error(transparent)]
     Invalid(#[from] InvalidMessage),
-    /// Neither the topic nor the default topic has a writable queue (RocketMQ's 10005).
+    /// The topic has no writable queue, or it is new and the default topic has none (RocketMQ's 10005).
     #[error("no route: topic {topic} has no writable queue on any master")]
     NoRoute {
         /// The topic.
@@ -89,7 +89,7 @@ pub enum Cause {
         /// The topic.
         topic: String,
     },
-    /// Sends to more topics are in flight than one producer can watch: 999, with 48 KiB of names.
+    /// Too many topics have sends in flight. The limit is 999 topics or 48 KiB of names.
     #[error(transparent)]
     Watch(#[from] signpost_client::WatchError),
     /// The broker answered with an error.

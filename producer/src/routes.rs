@@ -37,8 +37,8 @@ pub(crate) struct TopicState {
     pub(crate) name: String,
     /// Counts how often a queue of this topic was chosen, for round robin. Retries count too.
     position: AtomicUsize,
-    /// The queues that were computed last, and the route table that they were computed from. A table has all topics, so no
-    /// topic may keep an old one alive.
+    /// The queues that were computed last, and the route table that they were computed from. The reference is weak, so
+    /// that old tables are freed.
     computed: Mutex<Option<(Weak<RouteTable>, Arc<TopicQueues>)>>,
 }
 

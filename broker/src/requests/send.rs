@@ -94,7 +94,7 @@ impl Service {
                 }
             }
         }
-        // The group may have changed during the waits above.
+        // The broker group may have changed during the waits above.
         self.may_change()?;
         Ok(self.store_send(connection, send, &topic)?.await)
     }

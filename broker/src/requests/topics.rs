@@ -176,8 +176,8 @@ impl Service {
         Ok(())
     }
 
-    /// Deletes a topic, unless a later change has been made already. If that fails and the name cluster still wants it,
-    /// the name cluster lists it as pending by the time `listed_by`.
+    /// Deletes a topic, unless a later change has been made already. By `listed_by`, the name cluster lists a
+    /// failed deletion as pending, if it is still needed.
     pub(super) async fn drop_topic(
         &self,
         name: &str,

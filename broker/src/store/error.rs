@@ -59,7 +59,7 @@ pub enum StoreError {
     /// reads what is there.
     #[error("the store failed, restart the broker: {0}")]
     Failed(Arc<str>),
-    /// Reading files failed, or preparing them at the start.
+    /// Reading files, preparing them at the start, or ending a segment has failed.
     #[error("cannot {what} in the store: {source}")]
     Io {
         /// What was tried.

@@ -151,7 +151,7 @@ impl Store {
         let total = self.pending_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;
         // This subtracts the bytes again when it is dropped.
         let pending = PendingMessages { messages, bytes, total: self.pending_bytes.clone() };
-        // One append alone always fits, or a lowered limit would block a large delayed message and all after it.
+        // A lone append may exceed the limit. Otherwise a large delayed message could block all later ones.
         if total > limit.max(bytes) {
             return Err(StoreError::Busy { pending: total, limit });
         }

@@ -123,8 +123,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Checks that this broker may append. A store that has left its group forgets its epochs first: they would pass its
-    /// new messages off as those of a master.
+    /// Checks that this broker may append. A store that has left its group forgets its epochs first. Otherwise its
+    /// new messages would look like a master's.
     pub(super) fn may_append(&mut self) -> Result<(), StoreError> {
         match self.role {
             WriterRole::Slave => Err(StoreError::NotMaster),

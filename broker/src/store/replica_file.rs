@@ -59,7 +59,7 @@ impl ReplicaFile {
     }
 }
 
-/// Whether a record looks as if a power cut had taken a part of it. A sender may have written it so.
+/// Whether a record looks as if a power cut had taken a part of it. An intact record can match too.
 pub(super) fn may_be_torn(message: &StoredMessage) -> bool {
     message.topic.contains('\0') || message.properties.contains('\0')
 }

@@ -28,8 +28,7 @@ const NEVER: Duration = Duration::from_secs(365 * 24 * 3600);
 pub struct LeaseStatus {
     /// Its epoch, while the broker is registered.
     pub epoch: Option<u64>,
-    /// Until then the lease lasts, by the last acknowledged renewal. `None` means that the broker may not be
-    /// registered.
+    /// When the lease ends, as of the last acknowledged renewal. `None` means that the broker may not be registered.
     pub held_until: Option<Instant>,
     /// Whether the registration and all changes of topics have been acknowledged.
     pub settled: bool,
@@ -158,9 +157,8 @@ impl Driver {
                 let (epoch, ttl_ms) = (registered.epoch, registered.lease_ttl_ms);
                 tracing::info!(%broker, epoch, ttl_ms, "registered");
             }
-            // A restored cluster knows the epoch from its backup, but not the topics that have changed since. It refuses
-            // the epoch only if no other call of this client has learnt the new uuid before. So its acknowledgement counts
-            // as a refusal, too.
+            // A restored cluster knows the epoch from its backup, but not the topics that have changed since. Once this
+            // client knows the new uuid, that cluster accepts the old epoch. So its success counts as a refusal.
             Reply::Renewed(_) | Reply::Patched(_) if freshness.cluster != self.registered_in => {
                 tracing::warn!(%broker, "the name cluster is another one: registering again");
                 return Reply::Refused(Refusal::OtherHistory);

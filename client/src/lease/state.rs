@@ -41,7 +41,7 @@ pub(crate) struct Lease {
     /// The request that has no reply yet, and when it was sent.
     in_flight: Option<(SentRequest, Duration)>,
     pub(crate) ttl: Duration,
-    /// Until then the lease lasts, by the last acknowledged renewal.
+    /// When the lease ends, as of the last acknowledged renewal.
     pub(crate) held_until: Option<Duration>,
     renew: Timer,
     write: Timer,
@@ -255,7 +255,7 @@ impl Lease {
                 self.renewed(sent_at, registered.lease_ttl_ms);
             }
             Reply::Renewed(renewed) => self.renewed(sent_at, renewed.lease_ttl_ms),
-            // A patch does not renew the lease.
+            // A patch is not counted as a renewal here.
             Reply::Patched(_) => self.write.failures = 0,
             Reply::Unregistered => {
                 self.phase = Phase::Stopped(StopCause::Asked { unregistered: true });
@@ -347,7 +347,7 @@ impl Lease {
         self.content_sent = false;
     }
 
-    /// Has the whole registration sent after a pause.
+    /// Schedules a whole registration, with backoff.
     fn register_later(&mut self, now: Duration) {
         self.need_registration();
         self.back_off_write(now, None);

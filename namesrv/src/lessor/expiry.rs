@@ -28,7 +28,7 @@ const SCAN_INTERVAL_MAX: Duration = Duration::from_millis(800);
 pub(super) const PROPOSALS_AT_ONCE: usize = 256;
 
 impl Lessor {
-    /// Scans the leases regularly. The first scan is 5 s after the start, as in RocketMQ
+    /// Scans the leases regularly. By default the first scan is 5 s after the start, as in RocketMQ
     /// (`RouteInfoManager.scanNotActiveBroker`). Later pauses are at most 1/8 of the shortest ttl.
     pub(crate) async fn run_scanner(self: Arc<Self>) {
         let mut pause = self.timings.first_scan;

@@ -19,7 +19,7 @@ use crate::routes::command::BrokerKey;
 struct Lease {
     epoch: Index,
     ttl: Duration,
-    /// The last renewal + ttl.
+    /// The last renewal + ttl. A new term, a long gap between rounds and a changed ttl count as renewals.
     deadline: Instant,
     /// Whether it was overdue at the previous scan.
     suspected: bool,

@@ -146,7 +146,7 @@ impl Lessor {
             Err(ServiceError::Unavailable(why)) => return Err(why.into()),
             Ok(_) | Err(_) => return Ok(StockRenewalAnswer::CompareAnew),
         }
-        // These tables are at least as new as the round, so "unchanged" is true now.
+        // The published tables are at least as new as the round, so "unchanged" is true now.
         let view = self.published.load();
         let live = view.tables.registration(key).filter(|live| live.epoch == *epoch);
         Ok(match live {

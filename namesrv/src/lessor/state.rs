@@ -14,7 +14,7 @@ use crate::routes::changes::{Changes, RegistrationEvent};
 use crate::routes::command::BrokerKey;
 use crate::routes::tables::RouteTables;
 
-/// It gets a message when a proposed expiry is decided, and the tables show how. It is closed without a message if the
+/// This receiver is notified once the tables show a proposed expiry's outcome. It is closed without a message if the
 /// outcome is unknown, because this replica has lost its leadership or its quorum.
 pub(super) type PendingExpiry = watch::Receiver<()>;
 
@@ -31,8 +31,7 @@ pub(super) struct LessorState {
 impl LessorState {
     pub(super) fn new(config: &NodeConfig) -> Self {
         Self {
-            // A gap between rounds is tolerated up to twice the longest election timeout, because a
-            // follower may wait that long before it starts an election.
+            // A longer gap between rounds counts as an outage, in which brokers could not renew.
             leases: Leases::new(2 * config.timings.election_timeout_max),
             brake: Brake::new(config.brake),
             pending: BTreeMap::new(),

@@ -79,7 +79,7 @@ struct ConnectionHistory {
     open: BTreeSet<ConnectionId>,
     /// The latest epoch that any connection has renewed.
     latest: Option<Index>,
-    /// The latest epoch that has begun at the address of an open connection, perhaps at another replica. The connection
+    /// The latest epoch that began, at any replica, with an address registered on an open connection. The connection
     /// counts for this epoch too.
     joined: Option<Index>,
     /// The ended connections that had renewed the latest epoch.
@@ -128,7 +128,7 @@ impl ConnectionTable {
         let history = self.brokers.entry(key.clone()).or_default();
         history.open.insert(id);
         let connection = self.connections.entry(id).or_insert_with(|| {
-            // A presence says nothing about a load balancer before port 9876.
+            // Presences do not pass through port 9876's load balancer.
             if id < FIRST_PRESENCE {
                 self.origins.open(id, host, now);
             }
@@ -251,7 +251,7 @@ impl ConnectionTable {
             if broker.address == address {
                 is_connected |= broker.latest.is_some();
             } else if broker.first.is_some_and(|first| first < epoch) {
-                // It may have taken the broker back before this replica learned of the epoch.
+                // It may have registered again before this replica learned of the epoch.
                 broker.first = broker.renewed().filter(|latest| *latest > epoch);
             }
         }

@@ -22,11 +22,11 @@ struct DisconnectedBroker {
     epoch: Index,
     /// When the leader was told last.
     told: Instant,
-    /// When a replica last reported the end of a connection to itself. An indirect report does not change this.
-    closed: Instant,
+    /// When the last direct report arrived: see [`Disconnected::add`].
+    told_directly: Instant,
     /// Its lease does not end before this.
     due: Instant,
-    /// One grace after the first report. No answer makes it due before this: a replica that was restarted or removed
+    /// One grace after the first report. `due` is never earlier, because a replica that was restarted or removed
     /// cannot say when its connections ended.
     first_due: Instant,
     /// The value of `due` before a further report postponed it. The members are still asked at this earlier time,
@@ -73,7 +73,7 @@ impl Disconnected {
         let due = now + self.grace;
         match self.brokers.get_mut(key) {
             Some(entry) if entry.epoch == epoch => {
-                (entry.told, entry.closed) = (now, now);
+                (entry.told, entry.told_directly) = (now, now);
                 if !entry.is_asked_about && entry.found_gone.is_none() {
                     entry.due_before.get_or_insert(entry.due);
                     entry.due = due;
@@ -83,7 +83,7 @@ impl Disconnected {
                 let entry = DisconnectedBroker {
                     epoch,
                     told: now,
-                    closed: now,
+                    told_directly: now,
                     due,
                     first_due: due,
                     due_before: None,
@@ -165,7 +165,7 @@ impl Disconnected {
     pub(crate) fn heard(&mut self, key: &BrokerKey, heard: Instant) {
         let Some(entry) = self.brokers.get_mut(key) else { return };
         if entry.found_gone.take_if(|found_gone| *found_gone < heard).is_some() {
-            entry.due = entry.due.max(entry.closed.max(heard) + self.grace);
+            entry.due = entry.due.max(entry.told_directly.max(heard) + self.grace);
         }
     }
 

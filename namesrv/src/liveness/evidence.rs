@@ -14,7 +14,7 @@
 //! | no replica may dial its address | the connections decide in the same way, but only if they were *closed alone* |
 //! | anything else | its lease decides |
 //!
-//! Where the connections decide, each of these contradicts that the broker is gone: a connection that the broker has
+//! Where the connections decide, any of these keeps the broker registered: a connection that the broker has
 //! not closed itself (a replica closed it, an answer was missing, or the last answer was an error), a connection that
 //! has renewed a later registration, and a member that does not answer. A replica that never had a connection of the
 //! broker counts neither for nor against.
@@ -43,10 +43,9 @@ pub(crate) enum ConnectionState {
     NoConnection { since: Option<Index> },
     /// A connection is open.
     Open,
-    /// No connection is open, and the broker itself closed the latest one. `epoch` is the last epoch renewed on it.
+    /// No connection is open, and the broker itself closed all those of `epoch`, the last one that it renewed here.
     ClosedByBroker { epoch: Index },
-    /// No connection is open, and the latest one ended in a way that says nothing about the broker. `epoch` is the last
-    /// epoch renewed on it.
+    /// No connection is open, and one of that epoch ended in a way that says nothing about the broker.
     ClosedOtherwise { epoch: Index },
 }
 
@@ -77,7 +76,7 @@ pub(crate) struct Probed {
     pub(crate) open_ms: Option<u64>,
     /// How long ago it was heard on any connection.
     pub(crate) heard_ms: Option<u64>,
-    /// How long ago the peer has closed its last connection. `None` means that that is not known.
+    /// The time since the peer closed its last connection, if known.
     pub(crate) closed_ms: Option<u64>,
     /// The host that this replica has dialled, and the result. It is the registered host or, if that may not be dialled,
     /// the host where the broker was found to listen. `None` means that this replica may dial neither.

@@ -28,9 +28,9 @@ const ROUND_TIMEOUT: Duration = Duration::from_secs(1);
 struct Suspect {
     key: BrokerKey,
     evidence: Evidence,
-    /// When any replica has heard it last. This is never earlier than the true time.
+    /// An upper bound on when any replica last heard it.
     heard: Option<Instant>,
-    /// When its last connection to each replica was closed. These are never earlier than the true times, either.
+    /// Upper bounds on when its last connection to each replica was closed.
     closed: BTreeMap<NodeId, Instant>,
     /// The host at which the first replica has dialled it. The other replicas may dial there, too.
     dialled_host: Option<IpAddr>,

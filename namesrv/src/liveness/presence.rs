@@ -2,7 +2,7 @@
 //! connection of the broker, so its end makes the leader look whether the process is still there.
 //!
 //! The end of a presence alone never removes a broker: two replicas must get "connection refused" at the broker's port
-//! (one is enough in a cluster of one). And a presence counts only if that port has accepted a connection from this
+//! (one is enough in a cluster of one). And that end is reported only if that port has accepted a connection from this
 //! replica while the broker lived, so that a firewall which rejects all replicas removes nobody.
 
 use std::net::{IpAddr, SocketAddr};
@@ -24,7 +24,7 @@ use crate::service::NameService;
 /// time, so the leader need not be told.
 const OVERLAP: Duration = Duration::from_millis(200);
 
-/// How often a port that does not answer is dialled for one request. One lost packet must not leave a broker unwatched.
+/// The maximum number of dials for one request. One lost packet must not leave a broker unwatched.
 const DIALS_MAX: usize = 4;
 
 impl NameService {

@@ -1,5 +1,5 @@
-//! The questions that a replica asks another one about brokers, and how they are answered. It asks regularly which
-//! brokers have connected there ([`super::others`]).
+//! The questions that a replica asks another one about brokers, and how they are answered. Each replica also polls
+//! the others for new connections ([`super::others`]).
 //!
 //! Members of the first release support only [`Request::ConnectionStates`], which asks which connections of some
 //! brokers they have. So all members are asked that first, with [`marker_key`] at the end of the list. A member that

@@ -27,7 +27,7 @@ impl NameService {
     /// Tells the leader of brokers whose connections have ended. A new leader, or the same one in a new term, is told
     /// of all such brokers. Runs until this future is dropped.
     pub(crate) async fn report_disconnected(self: Arc<Self>) {
-        // Every epoch that was renewed here before now began at or below the index of this round.
+        // The epochs that were renewed here so far are at most this round's index.
         loop {
             match self.rounds.confirm(Instant::now() + LEADER_TIMEOUT).await {
                 Ok(round) => break self.liveness.connections.lock().set_since(round.index),
@@ -83,8 +83,8 @@ impl NameService {
         (own, of_others)
     }
 
-    /// Takes in, at the leader, a report that these brokers may have no connection any more. They had renewed these
-    /// epochs. The brokers after [`marker_key`] had their connections to other replicas.
+    /// The leader records brokers that may be disconnected, each with the last epoch that it renewed.
+    /// The brokers after [`marker_key`] had their connections to other replicas.
     ///
     /// # Errors
     /// No quorum has confirmed that this replica leads. The report must be sent again.
@@ -103,8 +103,8 @@ impl NameService {
             let mut is_indirect = false;
             for (key, renewed) in brokers {
                 is_indirect |= *key == marker_key();
-                // A stock broker's connection may have renewed an earlier epoch: the one that began the live epoch may
-                // have been to a replica that is down. A registration over HTTP is judged by its own presence alone.
+                // A stock broker may be reported with an older epoch, if it began the live one at a replica that is
+                // down. A registration over HTTP is judged by its own presence alone.
                 let stock = LiveBroker::stock(&view.tables, key);
                 let own = LiveBroker::of(&view.tables, key).filter(|live| live.epoch == *renewed);
                 match stock.filter(|live| live.epoch >= *renewed).or(own) {

@@ -74,7 +74,7 @@ pub(crate) struct Topics {
     /// For each broker that is being told of a change of a topic: whether the topic is accepted in its registrations.
     /// This takes precedence over the pending row.
     overrides: Mutex<BTreeMap<Topic, BTreeMap<BrokerName, TopicOverride>>>,
-    /// When brokers have last registered topics that count as deleted there.
+    /// The last time that each broker registered a topic that it must delete.
     last_registered: Mutex<BTreeMap<(Topic, BrokerName), Instant>>,
     lags: lag::RecentLags,
 }

@@ -137,7 +137,7 @@ impl Registrations {
         registrations
     }
 
-    /// Answers a registration after the requests before it.
+    /// Waits for earlier requests, and then answers this registration.
     async fn answer_registration(
         self: Arc<Self>,
         pending: PendingRegistration,

@@ -230,7 +230,7 @@ impl ConnectionTable {
         let Some(connection) = self.connections.get(&id) else { return };
         let Some(history) = self.brokers.get_mut(key) else { return };
         let renewed = connection.brokers.get(key).and_then(BrokerOnConnection::renewed);
-        // Another process may have followed it meanwhile.
+        // A newer process may have registered since.
         if renewed.is_some() && renewed == history.latest {
             history.listen_host = Some(connection.host);
             self.cursor.record(history);
