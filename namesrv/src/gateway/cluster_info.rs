@@ -6,11 +6,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use signpost_remoting::RemotingCommand;
-use signpost_remoting::body::{BrokerData, ClusterInfo, STANDARD_JSON_VERSION, json};
+use signpost_remoting::body::{BrokerData, ClusterInfo, STANDARD_JSON_VERSION, Table, json};
 
 use super::reading::Needed::NoTopic;
 use super::{Handled, Shared, done};
-use crate::routes::{BrokerRow, KnownBrokers, Name, RouteTables};
+use crate::routes::{BrokerRow, KnownBrokers, Name, RouteTables, Slot};
 
 /// The answers for the brokers that were registered at the last request.
 #[derive(Default)]
@@ -55,17 +55,20 @@ fn write(tables: &RouteTables, is_legacy: bool) -> Vec<u8> {
 }
 
 fn group(name: &Name, row: &BrokerRow, is_legacy: bool) -> BrokerData {
-    let addresses = row.addresses.iter();
     BrokerData {
-        broker_addrs: addresses
-            .map(|(id, slot)| (id.cast_signed(), slot.address.to_string()))
-            .collect(),
+        broker_addrs: addresses_of(row),
         broker_name: name.to_string(),
         cluster: row.cluster.to_string(),
         enable_acting_master: Some(row.enable_acting_master)
             .filter(|may_act| *may_act || !is_legacy),
         zone_name: row.zone.as_ref().map(ToString::to_string),
     }
+}
+
+/// The addresses of a broker name, by broker id as it is on the wire.
+pub(super) fn addresses_of(row: &BrokerRow) -> Table<i64, String> {
+    let address = |(id, slot): (&u64, &Slot)| (id.cast_signed(), slot.address.to_string());
+    row.addresses.iter().map(address).collect()
 }
 
 #[cfg(test)]

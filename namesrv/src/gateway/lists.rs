@@ -6,8 +6,9 @@ use std::collections::BTreeSet;
 use signpost_remoting::body::{BrokerMemberGroup, MemberGroupAnswer, TopicList, json};
 use signpost_remoting::{RemotingCommand, request as code};
 
+use super::cluster_info::addresses_of;
 use super::done;
-use crate::routes::{Name, RouteTables, Slot};
+use crate::routes::{Name, RouteTables};
 
 /// Bit 0 of `topicSysFlag`: the topic belongs to a unit.
 const UNIT: u32 = 1;
@@ -27,9 +28,7 @@ fn topic_list<'t>(
 pub(super) fn member_group(tables: &RouteTables, request: &RemotingCommand) -> RemotingCommand {
     let field = |name: &str| request.ext.get(name).unwrap_or_default().to_owned();
     let (cluster, broker_name) = (field("clusterName"), field("brokerName"));
-    let addresses = tables.broker(&broker_name).into_iter().flat_map(|row| &row.addresses);
-    let address = |(id, slot): (&u64, &Slot)| (id.cast_signed(), slot.address.to_string());
-    let broker_addrs = addresses.map(address).collect();
+    let broker_addrs = tables.broker(&broker_name).map(|row| addresses_of(row)).unwrap_or_default();
     let group = BrokerMemberGroup { broker_addrs, broker_name, cluster };
     done().with_body(json::legacy(&MemberGroupAnswer { group }))
 }
