@@ -28,7 +28,7 @@ use crate::answers::Written;
 use crate::controller::{
     Beat, GroupCall, GroupState, Permission, RepeatedBeat, in_sync_body, master_header,
 };
-use crate::errors::ServiceError;
+use crate::errors::{ServiceError, require};
 use crate::routes::command::{BrokerKey, BrokerName, ClusterName};
 use crate::routes::group::{Group, GroupRefusal, MEMBER_ID_MAX, Progress};
 use crate::service::AdmittedCaller;
@@ -145,12 +145,10 @@ pub(super) fn in_sync_data(shared: &Arc<Shared>, request: RemotingCommand) -> Ha
         ServiceError::invalid("body", format!("a list of broker names: {error}"))
     })?;
     shared.write(|shared, deadline| async move {
-        let states =
-            until_led(deadline, || shared.service.group_states(Some(names.clone()), deadline));
-        let reports =
-            states.await?.into_iter().map(|state| (state.name.clone(), report_of(&state)));
-        Ok(done()
-            .with_body(json::standard(&GroupReports { replicas_info_table: reports.collect() })))
+        let ask = || shared.service.group_states(Some(names.clone()), deadline);
+        let states = until_led(deadline, ask).await?;
+        let reports = states.iter().map(|state| (state.name.clone(), report_of(state))).collect();
+        Ok(done().with_body(json::standard(&GroupReports { replicas_info_table: reports })))
     })
 }
 
@@ -339,9 +337,7 @@ fn repeated(ext: &ExtFields) -> Option<RepeatedBeat<'_>> {
 }
 
 fn member_key(cluster: &str, name: &str, id: u64) -> Result<BrokerKey, ServiceError> {
-    if !(1..=MEMBER_ID_MAX).contains(&id) {
-        let expected = format!("a controller id from 1 to {MEMBER_ID_MAX}");
-        return Err(ServiceError::invalid("brokerId", expected));
-    }
+    let is_id = (1..=MEMBER_ID_MAX).contains(&id);
+    require(is_id, "brokerId", format_args!("a controller id from 1 to {MEMBER_ID_MAX}"))?;
     key_of(cluster, name, id)
 }

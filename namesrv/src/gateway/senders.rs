@@ -116,17 +116,13 @@ impl Shared {
             Ok(None) => None,
             Err(doubt) => Some(doubt),
         };
-        let proved = match doubt {
-            Some(Doubt::Wrong) => None,
-            _ => self.known_by_connection(connection, need),
-        };
-        match (proved, doubt) {
-            (Some(identity), _) => Sender { identity, call: call.into(), doubt: None },
-            (None, doubt) => {
-                let call = doubt.as_ref().map_or(call.into(), |doubt| doubt.name(call, request));
-                Sender { identity: Identity::Anonymous, call, doubt }
-            }
+        if !matches!(doubt, Some(Doubt::Wrong))
+            && let Some(identity) = self.known_by_connection(connection, need)
+        {
+            return Sender { identity, call: call.into(), doubt: None };
         }
+        let call = doubt.as_ref().map_or(call.into(), |doubt| doubt.name(call, request));
+        Sender { identity: Identity::Anonymous, call, doubt }
     }
 
     /// Whoever has signed this request. `None` means nobody.

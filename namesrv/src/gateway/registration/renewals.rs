@@ -182,20 +182,15 @@ pub(super) async fn send_all(service: Arc<NameService>, mut queue: mpsc::Receive
         let (renewals, senders): (Vec<_>, Vec<_>) = batch.drain(..).unzip();
         let call = service.renew_unchanged(renewals, Instant::now() + CALL_TIMEOUT);
         // A panic must fail only this batch, and not end this task.
-        let answers = AssertUnwindSafe(call).catch_unwind().await;
-        // A broker that has closed its connection no longer waits.
-        match answers.unwrap_or_else(|_| Err(ServiceError::unknown("the renewal was interrupted")))
-        {
-            Ok(answers) => {
-                for (sender, answer) in senders.into_iter().zip(answers) {
-                    sender.send(Ok(answer)).ok();
-                }
-            }
-            Err(error) => {
-                for sender in senders {
-                    sender.send(Err(error.clone())).ok();
-                }
-            }
+        let interrupted = |_| Err(ServiceError::unknown("the renewal was interrupted"));
+        let answered = AssertUnwindSafe(call).catch_unwind().await.unwrap_or_else(interrupted);
+        let answers = match answered {
+            Ok(answers) => answers.into_iter().map(Ok).collect(),
+            Err(error) => vec![Err(error); senders.len()],
+        };
+        for (sender, answer) in senders.into_iter().zip(answers) {
+            // A broker that has closed its connection no longer waits.
+            sender.send(answer).ok();
         }
     }
 }

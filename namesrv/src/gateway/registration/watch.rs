@@ -20,25 +20,24 @@ pub(super) async fn follow(
     let service = &registrations.service;
     loop {
         match changes.recv().await {
-            Ok(Some(change)) => match change.what {
+            Ok(Some(RegistrationChange { key, epoch, address, what, .. })) => match what {
                 RegistrationEvent::Began => {
                     // An HTTP registration inherits no connection. Its first one is the broker's presence request.
                     let view = service.reads().view_unchecked();
-                    if LiveBroker::stock(&view.tables, &change.key).is_some() {
-                        let mut known = service.liveness.connections.lock();
-                        known.epoch_began(&change.key, change.epoch, &change.address);
+                    if LiveBroker::stock(&view.tables, &key).is_some() {
+                        service.liveness.connections.lock().epoch_began(&key, epoch, &address);
                     }
                 }
                 RegistrationEvent::Expired(cause) => {
-                    service.liveness.others.lock().forget(&change.key, change.epoch);
-                    close(&registrations, &change.key, change.epoch, cause);
+                    service.liveness.others.lock().forget(&key, epoch);
+                    close(&registrations, &key, epoch, cause);
                 }
                 RegistrationEvent::Superseded
                 | RegistrationEvent::Unregistered
                 | RegistrationEvent::Deposed
                 | RegistrationEvent::AddressReused => {
-                    service.liveness.others.lock().forget(&change.key, change.epoch);
-                    service.liveness.connections.lock().forget(&change.key, change.epoch);
+                    service.liveness.others.lock().forget(&key, epoch);
+                    service.liveness.connections.lock().forget(&key, epoch);
                 }
             },
             Ok(None) | Err(RecvError::Lagged(_)) => {
