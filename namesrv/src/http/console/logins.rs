@@ -108,11 +108,18 @@ impl Logins {
     }
 }
 
-/// The value of `Set-Cookie`. Without a value it removes the cookie.
-fn set_cookie(api: &ApiState, is_over_tls: bool, value: Option<&str>) -> String {
-    let (name, secure) = (cookie_name(api, is_over_tls), if is_over_tls { "; Secure" } else { "" });
+/// Ends the visitor's former login, replaces the cookie, and redirects to `next`. Without a value it removes the cookie.
+fn replace_login(request: &PageRequest, value: Option<&str>, next: &str) -> Response {
+    if let Some(former) = &request.login {
+        request.console.logins.end(former);
+    }
+    let is_over_tls = guards::is_over_tls(request);
+    let name = cookie_name(&request.api, is_over_tls);
+    let secure = if is_over_tls { "; Secure" } else { "" };
     let (value, seconds) = value.map_or(("", 0), |value| (value, LOGIN_LASTS.as_secs()));
-    format!("{name}={value}; Path=/; Max-Age={seconds}; HttpOnly; SameSite=Strict{secure}")
+    let cookie =
+        format!("{name}={value}; Path=/; Max-Age={seconds}; HttpOnly; SameSite=Strict{secure}");
+    ([(header::SET_COOKIE, cookie)], Redirect::to(next)).into_response()
 }
 
 /// The name has the replica's number, because replicas on one host share their cookies. Browsers let nobody set a
@@ -153,19 +160,11 @@ pub(super) fn log_in(request: &PageRequest) -> Response {
                        replica.";
         return form(request, Some(problem)).with_status(StatusCode::UNAUTHORIZED).answer(request);
     };
-    if let Some(former) = &request.login {
-        logins.end(former);
-    }
-    let cookie = set_cookie(api, guards::is_over_tls(request), Some(&cookie));
-    ([(header::SET_COOKIE, cookie)], Redirect::to(next(request))).into_response()
+    replace_login(request, Some(&cookie), next(request))
 }
 
 pub(super) fn log_out(request: &PageRequest) -> Response {
-    if let Some(login) = &request.login {
-        request.console.logins.end(login);
-    }
-    let cookie = set_cookie(&request.api, guards::is_over_tls(request), None);
-    ([(header::SET_COOKIE, cookie)], Redirect::to("/")).into_response()
+    replace_login(request, None, "/")
 }
 
 /// Where the visitor goes after the login. It is always a page of this console.
