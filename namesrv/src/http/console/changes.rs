@@ -11,7 +11,7 @@ use futures_util::stream::unfold;
 use signpost_raft::machine::{Index, NodeId, Term};
 use tokio::time::{Instant, sleep};
 
-use super::layout::PageError;
+use super::layout::PageResult;
 use super::page_request::PageRequest;
 
 /// The shortest time between two events, however many writes there are.
@@ -22,7 +22,7 @@ const QUIET_MAX: Duration = Duration::from_secs(3);
 /// What an event is about: the log index, the term and the leader.
 type Position = (Index, Term, Option<NodeId>);
 
-pub(super) fn stream(request: PageRequest) -> Result<Response, PageError> {
+pub(super) fn stream(request: PageRequest) -> PageResult<Response> {
     let permit = request.console.streams.acquire()?;
     let events = unfold((request, permit, None), |(request, permit, last)| async move {
         let now = next_event(&request, last).await?;

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
 
-use super::layout::PageError;
+use super::layout::{PageError, PageResult};
 use super::page_request::PageRequest;
 use crate::http::body::header_text;
 
@@ -29,7 +29,7 @@ pub(super) fn protect(headers: &mut HeaderMap) {
 
 /// Refuses a host name that is not known to be ours. Whoever owns a name can point it at a replica, and browsers would
 /// then take those pages and ours for one site (DNS rebinding).
-pub(super) fn check_host(request: &PageRequest) -> Result<(), PageError> {
+pub(super) fn check_host(request: &PageRequest) -> PageResult<()> {
     let host =
         header_text(&request.head.headers, header::HOST).and_then(host_of).unwrap_or_default();
     let members = request.api.service.status().members;
@@ -48,7 +48,7 @@ pub(super) fn check_host(request: &PageRequest) -> Result<(), PageError> {
 }
 
 /// Refuses a form that was not sent by one of our pages. Cookies do not tell the ports of a host apart, but this does.
-pub(super) fn check_origin(headers: &HeaderMap) -> Result<(), PageError> {
+pub(super) fn check_origin(headers: &HeaderMap) -> PageResult<()> {
     let origin = header_text(headers, header::ORIGIN).and_then(|origin| origin.split_once("://"));
     let host = header_text(headers, header::HOST);
     match origin.zip(host) {

@@ -10,7 +10,7 @@ use axum::http::request::Parts;
 use maud::{Markup, html};
 use tokio::time::Instant;
 
-use super::layout::PageError;
+use super::layout::PageResult;
 use super::logins::Login;
 use super::{Console, ConsolePath};
 use crate::access::Identity;
@@ -58,7 +58,7 @@ impl PageRequest {
         Self { api, console, path, role, head, connection, login, identity, fields }
     }
 
-    pub(super) async fn read_fields(&mut self, body: Body) -> Result<(), PageError> {
+    pub(super) async fn read_fields(&mut self, body: Body) -> PageResult<()> {
         self.fields = if self.is_post() {
             let (bytes_max, budget) = (FORM_BYTES_MAX, &self.api.bodies);
             let deadline = Instant::now() + body::timeout(bytes_max);
@@ -104,14 +104,14 @@ impl PageRequest {
     /// The tables with all that was acknowledged. Without a quorum they are this replica's, and come with a warning.
     pub(super) async fn tables(&self) -> Result<(Arc<View>, Markup), ServiceError> {
         let reads = self.api.service.reads();
-        let read =
-            |consistency| ReadOptions { consistency, min_index: None, deadline: self.soon() };
         if self.api.service.status().leader.is_some()
-            && let Ok(view) = reads.view(None, &read(Consistency::Linearizable)).await
+            && let Ok(view) = reads.latest(self.soon()).await
         {
             return Ok((view, html! {}));
         }
-        let view = reads.view(None, &read(Consistency::Local)).await?;
+        let local =
+            ReadOptions { consistency: Consistency::Local, min_index: None, deadline: self.soon() };
+        let view = reads.view(None, &local).await?;
         let warning = html! {
             p.note.warn {
                 "No quorum has confirmed this page. It shows what this replica knew at index " (view.applied) "."

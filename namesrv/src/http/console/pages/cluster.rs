@@ -7,7 +7,7 @@ use maud::{Markup, html};
 use signpost_api::{ClusterStatus, Member};
 
 use super::super::actions::ConsoleAction;
-use super::super::layout::{Page, PageResult};
+use super::super::layout::Page;
 use super::super::page_request::PageRequest;
 use super::super::parts::{
     bar, columns, count, counted, duration, name, row_action, sentence, table, url,
@@ -227,7 +227,7 @@ fn activity(tables: &RouteTables, now_ms: u64) -> Markup {
 }
 
 /// The page of the leader's alarms.
-pub(super) async fn alarms(request: &PageRequest, caller: &AdmittedCaller) -> PageResult {
+pub(super) async fn alarms(request: &PageRequest, caller: &AdmittedCaller) -> Page {
     // The page stays live without an answer, so that it recovers by itself after an election.
     let alarms = caller.alarms(request.soon()).await;
     let rows = html! {
@@ -249,5 +249,5 @@ pub(super) async fn alarms(request: &PageRequest, caller: &AdmittedCaller) -> Pa
         }
         p { "Problems of the other replicas are on the " a href=(Section::Cluster.path()) { "first page" } "." }
     };
-    Ok(Page::live(Section::Alarms, "Alarms", body))
+    Page::live(Section::Alarms, "Alarms", body)
 }

@@ -23,8 +23,8 @@ pub(super) async fn page(request: &PageRequest) -> PageResult {
     let has_topic = |broker: &&str| {
         topic.is_none_or(|topic| tables.topic(topic).is_some_and(|row| row.queue(broker).is_some()))
     };
-    let brokers: Vec<&str> = tables.brokers().map(|(name, _)| &**name).filter(has_topic).collect();
-    let brokers = Paged::of(brokers.into_iter(), BROKERS_MAX, fields)?;
+    let brokers = tables.brokers().map(|(name, _)| &**name).filter(has_topic);
+    let brokers = Paged::of(brokers, BROKERS_MAX, fields)?;
     let answers = request.api.service.lags(tables, &brokers.rows, request.due()).await?;
 
     let mut sums: BTreeMap<(&str, &str), (u64, Vec<&str>)> = BTreeMap::new();

@@ -53,7 +53,7 @@ impl Section {
             Self::Topics => topics::list(request).await,
             Self::Topic => topics::one(request).await,
             Self::Groups => groups::page(request).await,
-            Self::Alarms => cluster::alarms(request, caller).await,
+            Self::Alarms => Ok(cluster::alarms(request, caller).await),
             Self::History => history::page(request).await,
             Self::Explain => history::explain(request).await,
         }
