@@ -75,22 +75,22 @@ fn read_text(bytes: &[u8]) -> Result<Start, ProxyError> {
         return if line.len() < V1_BYTES_MAX { Ok(Start::Unclear) } else { Err(ProxyError::Text) };
     };
     let line = std::str::from_utf8(&line[V1_START.len()..end]).map_err(|_| ProxyError::Text)?;
-    let source = source_of(line).ok_or(ProxyError::Text)?;
-    Ok(Start::Header(Header { source, bytes: end + V1_END.len() }))
+    Ok(Start::Header(Header { source: source_of(line)?, bytes: end + V1_END.len() }))
 }
 
-/// The client in the text after `PROXY`. The outer None means that the text has another form.
-fn source_of(line: &str) -> Option<Option<SocketAddr>> {
+/// The client in the text after `PROXY`, if that names one.
+fn source_of(line: &str) -> Result<Option<SocketAddr>, ProxyError> {
     match line.split(' ').collect::<Vec<_>>()[..] {
-        ["UNKNOWN", ..] => Some(None),
+        ["UNKNOWN", ..] => Ok(None),
         [family @ ("TCP4" | "TCP6"), source, destination, source_port, destination_port] => {
             let address = |ip: &str, port: &str| {
                 let address = SocketAddr::new(ip.parse().ok()?, port.parse().ok()?);
                 (address.is_ipv4() == (family == "TCP4")).then_some(address)
             };
-            address(destination, destination_port).and(address(source, source_port)).map(Some)
+            address(destination, destination_port).ok_or(ProxyError::Text)?;
+            address(source, source_port).map(Some).ok_or(ProxyError::Text)
         }
-        _ => None,
+        _ => Err(ProxyError::Text),
     }
 }
 

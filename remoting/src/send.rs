@@ -111,7 +111,7 @@ impl SendResponse {
     /// The queue id or the offset is missing or malformed.
     pub fn decode(ext: &ExtFields) -> Result<Self, HeaderError> {
         Ok(Self {
-            message_id: ext.get("msgId").unwrap_or_default().to_owned(),
+            message_id: text_or_empty(ext, "msgId")?,
             queue_id: read(ext, "queueId")?,
             queue_offset: read(ext, "queueOffset")?,
             transaction_id: read(ext, "transactionId")?,

@@ -158,7 +158,6 @@ struct ConnectionState {
 }
 
 /// The signals that end the connections of a server or a client.
-#[derive(Clone, Default)]
 pub(crate) struct Stop {
     /// Begin no more requests, and end when all are answered.
     pub(crate) drain: CancellationToken,

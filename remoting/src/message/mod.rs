@@ -224,10 +224,8 @@ fn record_bytes(src: &[u8]) -> Result<usize, MessageError> {
         return Err(MessageError::Truncated { size: FIXED_BYTES, rest: src.len() });
     };
     let size = i32::from_be_bytes(*size);
-    let bytes = usize::try_from(size).map_err(|_| MessageError::Size(size))?;
-    if bytes < FIXED_BYTES {
-        return Err(MessageError::Size(size));
-    }
+    let bytes = usize::try_from(size).ok().filter(|bytes| *bytes >= FIXED_BYTES);
+    let bytes = bytes.ok_or(MessageError::Size(size))?;
     if let Some(magic) = rest.first_chunk::<4>().map(|magic| u32::from_be_bytes(*magic))
         && ![MAGIC_V1, MAGIC_V2].contains(&magic)
     {
