@@ -191,8 +191,12 @@ impl Raw {
         self.0.get_mut()
     }
 
+    pub(crate) async fn write(&mut self, bytes: &[u8]) {
+        self.stream().write_all(bytes).await.unwrap();
+    }
+
     pub(crate) async fn send(&mut self, command: &RemotingCommand) {
-        self.stream().write_all(&frames([command])).await.unwrap();
+        self.write(&frames([command])).await;
     }
 
     /// Sends a request, and returns the next command.

@@ -2,8 +2,9 @@
 
 use signpost_remoting::connection::CloseReason;
 use signpost_remoting::{Connection, RemotingCommand, Reply};
+use signpost_testkit::assert_contains;
 use signpost_testkit::requests::frames;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::io::AsyncReadExt as _;
 use tokio::time::{Instant, sleep};
 
 use crate::SECOND;
@@ -48,7 +49,7 @@ async fn a_header_is_read_over_and_believed_of_trusted_proxies_alone() {
             for piece in [frame.len(), 7] {
                 let mut raw = server.connect();
                 for bytes in frame.chunks(piece) {
-                    raw.stream().write_all(bytes).await.unwrap();
+                    raw.write(bytes).await;
                     tokio::task::yield_now().await;
                 }
                 assert_eq!(raw.receive().await.unwrap().body, origin);
@@ -69,12 +70,11 @@ async fn a_broken_header_and_one_that_does_not_end_cost_the_connection() {
         (b"", "idle"),
     ] {
         let mut raw = server.connect();
-        raw.stream().write_all(bytes).await.unwrap();
+        raw.write(bytes).await;
         let begun = Instant::now();
         assert_eq!(raw.stream().read(&mut [0; 9]).await.unwrap(), 0);
         assert!(begun.elapsed() <= 120 * SECOND, "{:?}", begun.elapsed());
-        let reason = server.take_reasons().pop().expect("it was told").to_string();
-        assert!(reason.contains(expected), "{reason}");
+        assert_contains(&server.take_reasons().pop().expect("it was told"), &[expected]);
     }
 }
 
@@ -82,7 +82,7 @@ async fn a_broken_header_and_one_that_does_not_end_cost_the_connection() {
 async fn a_shutdown_does_not_wait_for_a_header() {
     let mut server = answering(with_origin).start();
     let mut raw = server.connect();
-    raw.stream().write_all(b"PROXY ").await.unwrap();
+    raw.write(b"PROXY ").await;
     sleep(SECOND).await;
     server.shut_down().await;
     assert_eq!(server.take_reasons(), [CloseReason::Drained]);

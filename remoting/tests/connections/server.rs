@@ -7,6 +7,7 @@ use signpost_remoting::connection::{CloseReason, Ended};
 use signpost_remoting::{
     Connection, FrameCodec, HeaderKind, OtherProtocol, RemotingCommand, Reply, response,
 };
+use signpost_testkit::assert_contains;
 use signpost_testkit::requests::frames;
 use signpost_tls::PortSecurity;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -112,9 +113,9 @@ async fn a_peer_that_does_not_end_its_frame_is_cut_off() {
     let bytes = frames(&[request(11, 1)]);
     // Whole ones, each with the beginning of the next, are never too late.
     for _ in 0..3 {
-        raw.stream().write_all(&bytes[..5]).await.unwrap();
+        raw.write(&bytes[..5]).await;
         sleep(40 * SECOND).await;
-        raw.stream().write_all(&bytes[5..]).await.unwrap();
+        raw.write(&bytes[5..]).await;
     }
     assert!(server.take_reasons().is_empty());
     let began = Instant::now();
@@ -233,11 +234,10 @@ async fn what_is_no_frame_closes_the_connection_after_earlier_answers() {
     ] {
         let mut raw = server.connect();
         raw.send(&request(105, 1)).await;
-        raw.stream().write_all(bytes).await.unwrap();
+        raw.write(bytes).await;
         assert_eq!(raw.receive().await.unwrap().opaque, 1);
         assert_eq!(raw.receive().await, None);
-        let reason = server.take_reasons().pop().unwrap().to_string();
-        assert!(reason.contains(expected), "{reason}");
+        assert_contains(&server.take_reasons().pop().unwrap(), &[expected]);
     }
 }
 
@@ -353,7 +353,7 @@ async fn requests_that_were_not_begun_count_too() {
     let mut server = answering(by_code).start_with(|limits| limits.connection.max_in_flight = 1);
     let mut raw = server.connect();
     // In one write: while the first is being answered, the second is held.
-    raw.stream().write_all(&frames(&[oneway(2, 1), request(0, 2)])).await.unwrap();
+    raw.write(&frames(&[oneway(2, 1), request(0, 2)])).await;
     sleep(SECOND).await;
     drop(raw);
     server.shut_down().await;

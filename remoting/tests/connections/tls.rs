@@ -2,25 +2,25 @@
 
 use std::sync::Arc;
 
-use signpost_remoting::connection::CloseReason;
+use signpost_remoting::connection::{CloseReason, InvokeError};
 use signpost_remoting::server::Listener;
 use signpost_remoting::{
     Client, ClientOptions, Connection, DialTls, RemotingCommand, Reply, SigningKey, response,
 };
+use signpost_testkit::assert_contains;
 use signpost_testkit::certificates::TestAuthority;
 use signpost_testkit::requests::frames;
 use signpost_tls::{PortSecurity, ServerCheck, TlsClient, TlsKeys, TlsStream};
 use socket2::SockRef;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 
 use crate::SECOND;
 use crate::net::{Running, answering, request};
 
 #[tokio::test]
 async fn accepted_connections_have_keepalive() {
-    let mut listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap();
+    let (mut listener, address) = signpost_testkit::listen().await;
     let (_near, accepted) =
         tokio::join!(TcpStream::connect(address), Listener::accept(&mut listener));
     let (stream, _peer) = accepted.unwrap();
@@ -58,9 +58,8 @@ fn tls_client(tls: &TlsClient, when: DialTls) -> Client {
 
 impl Running<String> {
     /// The answer to a request, or what went wrong.
-    async fn asked_by(&self, client: &Client) -> Result<RemotingCommand, String> {
-        let answer = client.invoke(&self.at, request(105, 0), 10 * SECOND).await;
-        answer.map_err(|error| error.to_string())
+    async fn asked_by(&self, client: &Client) -> Result<RemotingCommand, InvokeError> {
+        client.invoke(&self.at, request(105, 0), 10 * SECOND).await
     }
 }
 
@@ -114,7 +113,7 @@ async fn a_server_that_is_not_trusted_gets_no_request() {
     let tls = TlsClient::new(authority.trust(), ServerCheck::Host);
     for when in [DialTls::Always, DialTls::WhereServed] {
         let error = server.asked_by(&tls_client(&tls, when)).await.expect_err("not trusted");
-        assert!(error.contains("not sent") && error.contains("certificate"), "{error}");
+        assert_contains(&error, &["not sent", "certificate"]);
     }
 }
 

@@ -1,8 +1,9 @@
 //! Registrations: round trips, leniency, and what hostile senders may try.
 
 use proptest::prelude::*;
+use signpost_testkit::assert_contains;
 
-use super::compressed::zlib;
+use super::compressed::{inflate, zlib};
 use super::*;
 use crate::body::{FILTER_SERVERS_MAX, MAPPING_VERSION};
 
@@ -18,13 +19,12 @@ fn decode(version: i32, body: &[u8]) -> Result<RegisterBody, BodyError> {
 /// Asserts that a body is refused with a text that contains `said`.
 #[track_caller]
 fn assert_refused(version: i32, body: &[u8], said: &str) {
-    let error = decode(version, body).expect_err(said).to_string();
-    assert!(error.contains(said), "{said}: {error}");
+    assert_contains(&decode(version, body).expect_err(said), &[said]);
 }
 
 fn inflated(zlib: &[u8]) -> Vec<u8> {
     let mut plain = Vec::new();
-    std::io::copy(&mut flate2::read::ZlibDecoder::new(zlib), &mut plain).unwrap();
+    inflate(zlib, INFLATED_BYTES_MAX, &mut plain).unwrap();
     plain
 }
 
