@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use signpost_client::types::headers;
 use signpost_namesrv::fake_log::{Rounds, by};
 use signpost_namesrv::routes::command::{AccessChange, AccessMode, Identity, RouteCommand};
 use signpost_testkit::logs::listen;
@@ -66,8 +65,8 @@ async fn a_wrong_token_is_not_repeated_however_long() {
             assert!(!reply.text.contains(SECRET), "{reply:?}");
         }
     }
-    let metrics = api.get("/metrics").await.text;
-    assert!(metrics.contains("\nsignpost_access_denied_total 4\n") && !metrics.contains(SECRET));
+    assert_eq!(api.metric("signpost_access_denied_total").await, "4");
+    assert!(!api.get("/metrics").await.text.contains(SECRET));
     let listed = api.operate("GET /v1/access/refusals").await;
     assert!(listed.text.contains("DELETE /v1/topics/{topic}") && !listed.text.contains(SECRET));
     assert_eq!(log.lines(SECRET), [""; 0]);
@@ -84,7 +83,7 @@ async fn all_refusals_are_counted_and_few_are_logged() {
         assert_eq!(log.lines("a call was refused").len(), lines);
         tokio::time::sleep(Duration::from_secs(60)).await;
     }
-    assert!(api.get("/metrics").await.text.contains("\nsignpost_access_denied_total 100\n"));
+    assert_eq!(api.metric("signpost_access_denied_total").await, "100");
 }
 
 #[tokio::test(start_paused = true)]
@@ -171,9 +170,7 @@ async fn a_new_replica_judges_nobody_by_the_beginning_of_its_log() {
     api.log.set_status(|status| status.initialized = true);
     api.log.set_rounds(Rounds::Hold);
     assert_eq!(api.get("/livez").await.status, 200);
-    let hasty =
-        api.request("GET /v1/routes/T?consistency=local").header(headers::DEADLINE_MS, "50");
-    assert_eq!(hasty.send().await.status, 503);
+    assert_eq!(api.get_within(50, "/v1/routes/T?consistency=local").await.status, 503);
 
     // By what the replica has now, everybody may read. The rest of its log forbids that.
     let arrives = async {

@@ -21,7 +21,7 @@ fn registration(topic: &str) -> Registration {
 #[tokio::test]
 async fn a_brokers_life() {
     let served = serving_api(TestApi::start(), PortSecurity::Plain).await;
-    let client = Client::new([served.address.to_string()], Options::default()).expect("an address");
+    let client = Client::new([served.address.clone()], Options::default()).expect("an address");
     let broker = BrokerIdentity { cluster: "C".into(), name: "broker-a".into(), id: 0 };
     let registered = client.register(&broker, &registration("%RETRY%g"), false).await;
     let epoch = registered.expect("registered").value.epoch;
@@ -58,7 +58,7 @@ async fn a_brokers_life() {
 #[tokio::test]
 async fn an_operator_closes_a_cluster() {
     let served = serving_api(TestApi::secured().await, PortSecurity::Plain).await;
-    let client_with = |options| Client::new([served.address.to_string()], options);
+    let client_with = |options| Client::new([served.address.clone()], options);
     let admin_token = Some(TOKEN.into());
     let operator = client_with(Options { admin_token, ..Options::default() }).expect("an address");
     let caller = client_with(Options::default()).expect("an address");

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::body::Body;
-use axum::http::{HeaderMap, Method, Request, header};
+use axum::http::{HeaderMap, Request, header};
 use http_body_util::BodyExt;
 use serde_json::{Value, json};
 use signpost_client::types::{Problem, headers};
@@ -118,24 +118,33 @@ impl TestApi {
         reply
     }
 
-    pub(crate) fn ask(&self, method: Method, uri: &str) -> Ask<'_> {
-        let request = Request::builder().method(method).uri(uri);
-        Ask { api: self, request, body: Body::empty(), json: None }
-    }
-
     /// A request given as `METHOD URI JSON`. The JSON may be left out.
     pub(crate) fn request(&self, text: &str) -> Ask<'_> {
         let (method, rest) = text.split_once(' ').expect("a method");
         let (uri, json) = rest.split_once(' ').unwrap_or((rest, ""));
-        self.ask(Method::from_bytes(method.as_bytes()).expect("a method"), uri).json(json)
+        let request = Request::builder().method(method).uri(uri);
+        Ask { api: self, request, body: Body::empty(), json: None }.json(json)
     }
 
     pub(crate) async fn get(&self, uri: &str) -> Reply {
-        self.ask(Method::GET, uri).send().await
+        self.request(&format!("GET {uri}")).send().await
+    }
+
+    /// A read whose caller waits this many milliseconds.
+    pub(crate) async fn get_within(&self, ms: u64, uri: &str) -> Reply {
+        let get = self.request(&format!("GET {uri}"));
+        get.header(headers::DEADLINE_MS, &ms.to_string()).send().await
     }
 
     pub(crate) async fn put(&self, uri: &str, json: &str) -> Reply {
-        self.ask(Method::PUT, uri).json(json).send().await
+        self.request(&format!("PUT {uri} {json}")).send().await
+    }
+
+    /// The value of the metric with this name and these labels.
+    pub(crate) async fn metric(&self, name: &str) -> String {
+        let text = self.get("/metrics").await.text;
+        let value = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
+        value.unwrap_or_else(|| panic!("no {name} in\n{text}")).to_owned()
     }
 
     /// A heartbeat of the broker that [`TestApi::register`] has registered as `broker-a`.
@@ -145,7 +154,7 @@ impl TestApi {
     }
 
     pub(crate) async fn delete(&self, uri: &str) -> Reply {
-        self.ask(Method::DELETE, uri).send().await
+        self.request(&format!("DELETE {uri}")).send().await
     }
 
     /// Registers master `name` of cluster C with these topics; answers its epoch.

@@ -1,7 +1,6 @@
 //! Input that no well-behaved caller sends. Each is refused, the refusal names the field, and nothing changes.
 
 use axum::body::Body;
-use axum::http::Method;
 use itertools::{Itertools as _, iproduct};
 use serde_json::json;
 use signpost_client::types::headers::{self, encode_name};
@@ -28,14 +27,10 @@ async fn refuse_with<R: AsRef<str>>(status: u16, cases: &[(R, &str)]) {
     assert_eq!(before, state(), "a refused request changed something");
 }
 
-async fn refuse_all<R: AsRef<str>>(cases: &[(R, &str)]) {
-    refuse_with(400, cases).await;
-}
-
 /// Sends each body to the same `METHOD URI`.
 async fn refuse_bodies(call: &str, bodies: &[(&str, &str)]) {
     let requests = bodies.iter().map(|(json, field)| (format!("{call} {json}"), *field));
-    refuse_all(&requests.collect::<Vec<_>>()).await;
+    refuse_with(400, &requests.collect::<Vec<_>>()).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -53,7 +48,7 @@ async fn unknown_paths_and_methods() {
 
 #[tokio::test(start_paused = true)]
 async fn paths() {
-    refuse_all(&[
+    let cases = [
         ("GET /v1/routes/%00", "topic"),
         ("GET /v1/routes/%0d%0aX:1", "topic"),
         ("GET /v1/routes/%ff%fe", "path"),
@@ -69,13 +64,13 @@ async fn paths() {
         ("GET /v1/kv/%7f/K", "namespace"),
         ("DELETE /v1/cluster/members/x", "id"),
         ("POST /v1/alarms/a%20b/release", "kind"),
-    ])
-    .await;
+    ];
+    refuse_with(400, &cases).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn parameters() {
-    refuse_all(&[
+    let cases = [
         ("GET /v1/routes/TopicA?min_indx=7", "min_indx"),
         ("GET /v1/routes/TopicA?Consistency=local", "Consistency"),
         ("GET /v1/routes/TopicA?consistency=eventual", "consistency"),
@@ -107,8 +102,8 @@ async fn parameters() {
         ("GET /v1/history?topic=", "topic"),
         ("GET /readyz?quorum=maybe", "quorum"),
         ("POST /v1/cluster/snapshot?now", "now"),
-    ])
-    .await;
+    ];
+    refuse_with(400, &cases).await;
 }
 
 /// Windows PowerShell saves text in this way.
@@ -118,7 +113,7 @@ async fn a_body_in_utf_16_is_named_as_such() {
     for (mark, bytes_of) in iproduct!(["", "\u{feff}"], [u16::to_le_bytes, u16::to_be_bytes]) {
         let text = format!(r#"{mark}{{"value":"v"}}"#);
         let bytes: Vec<u8> = text.encode_utf16().flat_map(bytes_of).collect();
-        let put = api.ask(Method::PUT, "/v1/kv/N/K").header("content-type", "application/json");
+        let put = api.request("PUT /v1/kv/N/K").header("content-type", "application/json");
         let reply = put.body(Body::from(bytes)).send().await;
         assert!(reply.status == 400 && reply.text.contains("this is UTF-16"), "{reply:?}");
     }
@@ -206,7 +201,7 @@ async fn other_bodies() {
     let permissions =
         ["{}", r#"{"writable":"no"}"#, r#"{"writable":null}"#].map(|json| (json, "writable"));
     refuse_bodies("POST /v1/brokers/C/broker-a/write-permission", &permissions).await;
-    refuse_all(&[
+    let cases = [
         ("PUT /v1/topics/T {}", "brokers"),
         (r#"PUT /v1/topics/T {"brokers":{}}"#, "brokers"),
         (r#"PUT /v1/topics/T {"brokers":{"a\u0000b":{}}}"#, "brokers.a\\u{0}b"),
@@ -225,8 +220,8 @@ async fn other_bodies() {
         (r#"POST /v1/cluster/snapshot {"now":true}"#, "body"),
         (r#"DELETE /v1/brokers/C/broker-a/0 {"incarnation":7}"#, "body"),
         ("DELETE /v1/topics/TopicA garbage", "body"),
-    ])
-    .await;
+    ];
+    refuse_with(400, &cases).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -241,10 +236,10 @@ async fn headers_that_make_no_sense() {
         (headers::DEADLINE_MS, "99999999999999999999"),
         (headers::DEADLINE_MS, "1.5"),
     ] {
-        let reply = api.ask(Method::GET, "/v1/topics").header(name, value).send().await;
+        let reply = api.request("GET /v1/topics").header(name, value).send().await;
         assert_eq!((reply.status, reply.problem().field.as_deref()), (400, Some(name)), "{value}");
     }
-    let ask = api.ask(Method::GET, "/v1/topics");
+    let ask = api.request("GET /v1/topics");
     let twice = ask.header(headers::DEADLINE_MS, "5").header(headers::DEADLINE_MS, "6");
     assert_eq!(twice.send().await.status, 400);
 }
@@ -252,9 +247,10 @@ async fn headers_that_make_no_sense() {
 #[tokio::test(start_paused = true)]
 async fn bodies_that_are_not_called_json() {
     let api = TestApi::start();
+    let put = format!("PUT {BROKER}");
     let others = ["text/plain", "application/x-www-form-urlencoded", "application/jsonp", ""];
     for content_type in others.map(Some).into_iter().chain([None]) {
-        let mut ask = api.ask(Method::PUT, BROKER).body(Body::from(r#"{"address":"a:1"}"#));
+        let mut ask = api.request(&put).body(Body::from(r#"{"address":"a:1"}"#));
         if let Some(content_type) = content_type {
             ask = ask.header("content-type", content_type);
         }
@@ -263,8 +259,7 @@ async fn bodies_that_are_not_called_json() {
         assert_eq!(reply.problem().field.as_deref(), Some("content-type"));
     }
     assert_eq!(api.log.proposed().len(), 0);
-    let ask =
-        api.ask(Method::PUT, BROKER).header("content-type", "Application/JSON; charset=utf-8");
+    let ask = api.request(&put).header("content-type", "Application/JSON; charset=utf-8");
     // A byte order mark is allowed, once.
     let marked = Body::from("\u{feff}{\"address\":\"a:1\"}");
     assert_eq!(ask.body(marked).send().await.status, 200);
@@ -283,11 +278,12 @@ async fn bodies_beyond_their_limit() {
     assert_eq!(api.put(BROKER, &padded(10_001)).await.status, 413);
     let value = format!(r#"{{"value":"{}"}}"#, "x".repeat(1_001));
     assert_eq!(api.put("/v1/kv/N/K", &value).await.status, 413);
+    let put = format!("PUT {BROKER}");
     // Neither is believed when it does not say its size, or lies.
     for (declared, actual) in [(None, 10_001), (Some("5"), 10_001), (Some("99999999999"), 10)] {
         let chunks = [padded(actual), padded(actual)].map(Ok::<_, std::io::Error>);
         let body = Body::from_stream(futures_util::stream::iter(chunks));
-        let mut ask = api.ask(Method::PUT, BROKER).header("content-type", "application/json");
+        let mut ask = api.request(&put).header("content-type", "application/json");
         if let Some(declared) = declared {
             ask = ask.header("content-length", declared);
         }

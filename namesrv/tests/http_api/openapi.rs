@@ -26,7 +26,7 @@ use signpost_namesrv::http::{CallRole, calls};
 use signpost_namesrv::service::PeerCallHandler;
 
 use crate::description::{DESCRIPTION, Operation, entries, text};
-use crate::fixture::{Ask, Reply, TOKEN, TestApi, token_of};
+use crate::fixture::{Ask, Reply, TestApi, token_of};
 
 /// The epoch of the broker in the examples.
 const EPOCH: u64 = 42;
@@ -57,7 +57,7 @@ impl Example {
 
     /// The first example of a call of the route table, without its optional parameters.
     pub(crate) fn of_call(method: &Method, path: &str) -> Self {
-        let found = Self::all().find(|it| it.method() == method && it.operation.path == path);
+        let found = Self::all().find(|it| it.operation.name() == format!("{method} {path}"));
         found.expect("each call is described").only_required()
     }
 
@@ -80,7 +80,8 @@ impl Example {
         self
     }
 
-    fn uri(&self) -> String {
+    /// `METHOD URI`.
+    fn line(&self) -> String {
         let (mut path, mut query) = (self.operation.path.to_owned(), Vec::new());
         for (parameter, value) in &self.parameters {
             let (name, value) = (text(&parameter["name"]), encode_name(value));
@@ -90,11 +91,7 @@ impl Example {
                 _ => {}
             }
         }
-        format!("{path}?{}", query.join("&"))
-    }
-
-    fn method(&self) -> Method {
-        self.operation.method.to_uppercase().parse().expect("a method")
+        format!("{} {path}?{}", self.operation.method.to_uppercase(), query.join("&"))
     }
 
     /// The request of an anonymous caller.
@@ -102,7 +99,7 @@ impl Example {
         let json = self.body.as_ref().map(Value::to_string).unwrap_or_default();
         let in_headers =
             self.parameters.iter().filter(|(parameter, _)| parameter["in"] == "header");
-        in_headers.fold(api.ask(self.method(), &self.uri()).json(&json), |ask, (header, value)| {
+        in_headers.fold(api.request(&self.line()).json(&json), |ask, (header, value)| {
             ask.header(text(&header["name"]), value)
         })
     }
@@ -168,7 +165,7 @@ fn the_calls_and_their_roles_are_those_of_the_route_table() {
 async fn each_example_succeeds_with_and_without_its_optional_parameters() {
     for example in Example::all().flat_map(|it| [it.clone(), it.only_required()]) {
         let reply = example.send(&scene().await).await;
-        assert_eq!(reply.status, 200, "{} {}: {reply:?}", example.method(), example.uri());
+        assert_eq!(reply.status, 200, "{}: {reply:?}", example.line());
     }
 }
 
@@ -180,9 +177,9 @@ async fn the_parameters_are_those_that_the_server_knows() {
     // The address server ignores its parameters, because stock clients send some.
     for example in Example::all().filter(|it| !it.operation.path.starts_with("/rocketmq/")) {
         let named = |parameter: &str| format!("{} {parameter}", example.operation.name());
-        let uri = format!("{}&unknown=1", example.uri());
-        let problem = api.ask(example.method(), &uri).token().send().await.problem();
-        assert_eq!(problem.field.as_deref(), Some("unknown"), "{uri}");
+        let line = format!("{}&unknown=1", example.line());
+        let problem = api.request(&line).token().send().await.problem();
+        assert_eq!(problem.field.as_deref(), Some("unknown"), "{line}");
         let known = problem.detail.split_once("parameters of this call: ");
         served.extend(known.into_iter().flat_map(|(_, names)| names.split(", ")).map(named));
         let in_query = example.operation.parameters().filter(|it| it["in"] == "query");
@@ -203,7 +200,7 @@ async fn statuses_of(example: &Example) -> BTreeSet<u16> {
         ask().header("padding", &"x".repeat(200_000)),
         ask().header("content-length", "999999999"),
         ask().body(never_ends),
-        api.ask(example.method(), &example.uri()).bearer(TOKEN),
+        api.request(&example.line()).token(),
     ] {
         replies.push(wrong.send().await);
     }

@@ -183,9 +183,8 @@ async fn the_storages_figures_are_asked_at_each_scrape() {
         let log = LogCounters { syncs: asked.load(Ordering::Relaxed), ..LogCounters::default() };
         Some(Storage { log, disk_bytes: 4096 })
     });
-    let first = api.get("/metrics").await;
-    assert!(first.text.contains("\nsignpost_log_syncs_total 5\n"), "{}", first.text);
-    assert!(first.text.contains("\nsignpost_disk_bytes 4096\n"));
+    assert_eq!(api.metric("signpost_log_syncs_total").await, "5");
+    assert_eq!(api.metric("signpost_disk_bytes").await, "4096");
     syncs.store(6, Ordering::Relaxed);
-    assert!(api.get("/metrics").await.text.contains("\nsignpost_log_syncs_total 6\n"));
+    assert_eq!(api.metric("signpost_log_syncs_total").await, "6");
 }

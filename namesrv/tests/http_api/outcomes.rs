@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::http::Method;
 use signpost_client::types::headers;
 use signpost_namesrv::config::NodeConfig;
 use signpost_namesrv::fake_log::{Calls, FakeLog, Rounds};
@@ -109,7 +108,7 @@ async fn another_history_is_refused_before_anything_else() {
     }
     assert_eq!(api.log.last_index(), entries);
     let ours = ours.to_uppercase();
-    let reply = api.ask(Method::GET, "/v1/topics").header(headers::CLUSTER, &ours).send().await;
+    let reply = api.request("GET /v1/topics").header(headers::CLUSTER, &ours).send().await;
     assert_eq!(reply.status, 200);
 }
 
@@ -121,8 +120,7 @@ async fn a_deadline_is_bounded() {
     });
     api.log.set_rounds(Rounds::Hold);
     let begun = Instant::now();
-    let ask = api.ask(Method::GET, "/v1/topics").header(headers::DEADLINE_MS, "600000");
-    assert_eq!(ask.send().await.status, 503);
+    assert_eq!(api.get_within(600_000, "/v1/topics").await.status, 503);
     assert_eq!(begun.elapsed(), Duration::from_secs(2));
     let begun = Instant::now();
     assert_eq!(api.get("/v1/topics").await.status, 503);

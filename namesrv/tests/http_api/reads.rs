@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use axum::http::Method;
 use serde_json::json;
 use signpost_client::types::headers;
 use signpost_namesrv::fake_log::Rounds;
@@ -49,8 +48,7 @@ async fn a_read_reaches_its_min_index_or_is_refused() {
     let api = TestApi::with_broker(&["TopicA"]).await;
     let ahead = api.log.last_index() + 1;
     let uri = format!("/v1/routes/TopicA?consistency=local&min_index={ahead}");
-    let refused = api.ask(Method::GET, &uri).header(headers::DEADLINE_MS, "100").send().await;
-    refused.assert_refused(503, "behind");
+    api.get_within(100, &uri).await.assert_refused(503, "behind");
     let (reply, _) = tokio::join!(api.get(&uri), async { api.log.append_blank() });
     assert_eq!((reply.status, reply.index()), (200, ahead));
 }
@@ -101,7 +99,7 @@ async fn lists_are_sorted_and_complete() {
 #[tokio::test(start_paused = true)]
 async fn head_answers_without_a_body() {
     let api = TestApi::with_broker(&["TopicA"]).await;
-    let reply = api.ask(Method::HEAD, "/v1/routes/TopicA").send().await;
+    let reply = api.request("HEAD /v1/routes/TopicA").send().await;
     assert_eq!((reply.status, reply.text.as_str()), (200, ""));
 }
 
@@ -136,7 +134,7 @@ async fn what_has_changed_already_is_answered_at_once_but_after_its_round() {
     let (uri, begun) = (format!("/v1/routes/A?index={}&wait=30s", epoch - 1), Instant::now());
     assert_eq!((api.get(&uri).await.status, begun.elapsed()), (200, Duration::ZERO));
     api.log.set_rounds(Rounds::Hold);
-    let refused = api.ask(Method::GET, &uri).header(headers::DEADLINE_MS, "200").send().await;
+    let refused = api.get_within(200, &uri).await;
     assert_eq!(refused.status, 503, "the change is there, but no quorum vouches for it");
     let local = api.get(&format!("{uri}&consistency=local")).await;
     assert_eq!(local.status, 200);
@@ -147,7 +145,7 @@ async fn the_callers_deadline_ends_a_wait() {
     let api = TestApi::with_broker(&["A"]).await;
     let uri = format!("/v1/routes/A?index={}&wait=30s", api.log.last_index());
     let begun = Instant::now();
-    let reply = api.ask(Method::GET, &uri).header(headers::DEADLINE_MS, "700").send().await;
+    let reply = api.get_within(700, &uri).await;
     assert_eq!((reply.status, begun.elapsed().as_millis()), (200, 700));
 }
 

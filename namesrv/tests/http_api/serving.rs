@@ -1,13 +1,13 @@
 //! A real listener: what it lets in, what it cuts, and how it ends.
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use signpost_namesrv::http::{ServeLimits, nodelay, serve};
+use signpost_testkit::listen;
 use signpost_testkit::wait::until_true;
 use signpost_tls::PortSecurity;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
@@ -18,7 +18,7 @@ const DEADLINE: Duration = Duration::from_secs(20);
 
 pub(crate) struct Served {
     pub(crate) api: TestApi,
-    pub(crate) address: SocketAddr,
+    pub(crate) address: String,
     stop: CancellationToken,
     task: JoinHandle<()>,
 }
@@ -32,8 +32,7 @@ pub(crate) async fn serving_api(api: TestApi, security: PortSecurity) -> Served 
 }
 
 async fn serving_with(api: TestApi, security: PortSecurity, limits: ServeLimits) -> Served {
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-    let address = listener.local_addr().expect("bound");
+    let (listener, address) = listen().await;
     let stop = CancellationToken::new();
     let serving = serve(nodelay(listener), security, api.router.clone(), limits, stop.clone());
     Served { api, address, stop, task: tokio::spawn(serving) }
@@ -41,7 +40,7 @@ async fn serving_with(api: TestApi, security: PortSecurity, limits: ServeLimits)
 
 impl Served {
     pub(crate) async fn dial(&self) -> TcpStream {
-        TcpStream::connect(self.address).await.expect("the listener is open")
+        TcpStream::connect(&self.address).await.expect("the listener is open")
     }
 
     /// A new connection on which this was sent.
@@ -88,8 +87,8 @@ async fn is_answered(stream: &mut TcpStream) {
 #[tokio::test]
 async fn connections_are_kept_alive_and_without_delay() {
     use axum::serve::Listener;
-    let mut listener = nodelay(TcpListener::bind("127.0.0.1:0").await.expect("a free port"));
-    let address = listener.local_addr().expect("bound");
+    let (listener, address) = listen().await;
+    let mut listener = nodelay(listener);
     let (accepted, _client) = tokio::join!(listener.accept(), TcpStream::connect(address));
     assert!(accepted.0.nodelay().expect("an open socket"));
 

@@ -12,8 +12,8 @@ use crate::serving::{Served, hear_all, send, serving_api};
 const UNREGISTER: &str = "DELETE /v1/brokers/C/broker-a/0";
 
 async fn connect(served: &Served, keys: TlsKeys) -> TlsStream<TcpStream> {
-    let (tls, address) = (TlsClient::new(keys, ServerCheck::Host), served.address.to_string());
-    tls.connect(served.dial().await, &address).await.expect("a handshake")
+    let tls = TlsClient::new(keys, ServerCheck::Host);
+    tls.connect(served.dial().await, &served.address).await.expect("a handshake")
 }
 
 /// Sends a request, such as `GET /livez`, and returns all of its answer.

@@ -9,12 +9,6 @@ use signpost_raft::reach::Trouble;
 
 use crate::fixture::TestApi;
 
-async fn gauge(api: &TestApi, name: &str) -> String {
-    let text = api.get("/metrics").await.text;
-    let value = text.lines().find_map(|line| line.strip_prefix(name));
-    value.unwrap_or_else(|| panic!("no {name} in\n{text}")).trim().to_owned()
-}
-
 /// Changes the replica's status, and waits for the alarm, which follows in a task of its own.
 async fn set_trouble(api: &TestApi, leader: Option<u64>, trouble: Option<Trouble>) {
     api.log.set_status(|status| (status.leader, status.trouble) = (leader, trouble));
@@ -25,7 +19,7 @@ async fn set_trouble(api: &TestApi, leader: Option<u64>, trouble: Option<Trouble
 async fn a_lost_quorum_is_told_everywhere_until_it_is_back() {
     let api = TestApi::start();
     let no_quorum = r#"signpost_alarm{kind="no-quorum"}"#;
-    assert_eq!(gauge(&api, no_quorum).await, "0");
+    assert_eq!(api.metric(no_quorum).await, "0");
     let trouble = Trouble::NoQuorum { silent: vec![2, 3], voters: 3 };
     set_trouble(&api, None, Some(trouble.clone())).await;
     let (ready, reason) = (api.get("/readyz").await, trouble.to_string());
@@ -33,13 +27,13 @@ async fn a_lost_quorum_is_told_everywhere_until_it_is_back() {
     let alarms = api.get("/v1/alarms").await.json();
     assert_eq!(alarms["alarms"][0]["kind"], "no-quorum");
     assert_eq!(alarms["alarms"][0]["detail"], reason);
-    assert_eq!(gauge(&api, no_quorum).await, "1");
-    assert_eq!(gauge(&api, "signpost_is_leader").await, "0");
+    assert_eq!(api.metric(no_quorum).await, "1");
+    assert_eq!(api.metric("signpost_is_leader").await, "0");
 
     set_trouble(&api, Some(1), None).await;
     assert_eq!(api.get("/readyz").await.json(), json!({"ok":true,"reasons":[]}));
     assert_eq!(api.get("/v1/alarms").await.json(), json!({"alarms":[]}));
-    assert_eq!(gauge(&api, no_quorum).await, "0");
+    assert_eq!(api.metric(no_quorum).await, "0");
 }
 
 #[tokio::test(start_paused = true)]
@@ -50,9 +44,9 @@ async fn a_slow_network_is_told_with_settings_that_fit() {
     let reasons = api.get("/readyz").await.text;
     let settings = "--heartbeat-interval 200ms --election-timeout 1000ms..2000ms";
     assert!(reasons.contains(settings), "{reasons}");
-    assert_eq!(gauge(&api, r#"signpost_alarm{kind="slow-network"}"#).await, "1");
-    assert_eq!(gauge(&api, r#"signpost_peer_round_trip_seconds{peer="2"}"#).await, "0.001");
-    assert_eq!(gauge(&api, r#"signpost_peer_round_trip_seconds{peer="3"}"#).await, "-1.0");
+    assert_eq!(api.metric(r#"signpost_alarm{kind="slow-network"}"#).await, "1");
+    assert_eq!(api.metric(r#"signpost_peer_round_trip_seconds{peer="2"}"#).await, "0.001");
+    assert_eq!(api.metric(r#"signpost_peer_round_trip_seconds{peer="3"}"#).await, "-1.0");
 }
 
 /// It may have been deposed without knowing, and its successor may have expired the broker.
