@@ -3,11 +3,10 @@
 use serde_json::json;
 use signpost_remoting::RemotingCommand;
 
-use crate::replica::{NEW, Replica, json, look_up, remark, request, text};
+use crate::replica::{Replica, look_up, remark, request, text};
 
 async fn perm(replica: &Replica, topic: &str) -> u64 {
-    let route = json(&replica.ask(look_up(topic, NEW)).await);
-    route["queueDatas"][0]["perm"].as_u64().expect("a number")
+    replica.route(topic).await["queueDatas"][0]["perm"].as_u64().expect("a number")
 }
 
 fn put_topic(topic: &str, body: &str) -> RemotingCommand {
@@ -38,13 +37,13 @@ async fn a_topic_is_deleted_everywhere_or_from_one_cluster() {
     for _replica in 0..2 {
         assert_eq!(replica.ask(delete("T", "C")).await.code, 0);
     }
-    let route = json(&replica.ask(look_up("T", NEW)).await);
+    let route = replica.route("T").await;
     assert_eq!(route["queueDatas"][0]["brokerName"], "b");
     assert_eq!(route["queueDatas"].as_array().map(Vec::len), Some(1));
     for _replica in 0..2 {
         assert_eq!(replica.ask(delete("U", "")).await.code, 0);
     }
-    assert_eq!(replica.ask(look_up("U", NEW)).await.code, 17);
+    assert_eq!(replica.ask(look_up("U")).await.code, 17);
     assert_eq!(replica.ask(request(216, &[("topic", "Never")])).await.code, 0);
     assert_eq!(replica.ask(request(216, &[])).await.code, 0);
 }
@@ -59,7 +58,7 @@ async fn an_embedded_broker_that_still_has_a_topic_keeps_its_route_and_is_told_n
     assert!(refused.contains("deleted on a first"), "{refused}");
     assert_eq!(replica.log.digest(), before);
     replica.ask(request(216, &[("topic", "a")])).await;
-    assert_eq!(replica.ask(look_up("a", NEW)).await.code, 17, "a system topic can be hidden");
+    assert_eq!(replica.ask(look_up("a")).await.code, 17, "a system topic can be hidden");
 }
 
 #[tokio::test]
@@ -70,10 +69,9 @@ async fn a_topic_is_made_on_known_brokers_or_quietly_not_at_all() {
         json!({"queueDatas": Vec::from_iter(brokers.iter().map(of))}).to_string()
     };
     assert_eq!(replica.ask(put_topic("New", &on(&["a"], 8))).await.code, 0);
-    let route = json(&replica.ask(look_up("New", NEW)).await);
-    assert_eq!(route["queueDatas"][0]["readQueueNums"], 8);
+    assert_eq!(replica.route("New").await["queueDatas"][0]["readQueueNums"], 8);
     assert_eq!(replica.ask(put_topic("Half", &on(&["a", "nobody"], 4))).await.code, 0);
-    assert_eq!(replica.ask(look_up("Half", NEW)).await.code, 17, "all of it or nothing");
+    assert_eq!(replica.ask(look_up("Half")).await.code, 17, "all of it or nothing");
     for nothing in ["", "{}", r#"{"queueDatas":[]}"#] {
         assert_eq!(replica.ask(put_topic("None", nothing)).await.code, 0, "{nothing}");
     }

@@ -10,7 +10,8 @@ use signpost_remoting::body::DataVersion;
 use signpost_remoting::body::registration::crc32;
 use signpost_remoting::{HeaderKind, RemotingCommand};
 
-use crate::replica::{NEW, Replica, json, look_up, request, text};
+use crate::kv::put;
+use crate::replica::{NEW, Replica, look_up, request, text};
 
 /// Asks whether the data version of this broker has changed. The header is that of an unregistration.
 fn query(broker: &Stock) -> RemotingCommand {
@@ -38,7 +39,7 @@ async fn a_registration_in_every_shape() {
                 let request = broker.registration_of(body.clone().into());
                 let answer = replica.ask(RemotingCommand { header, ..request }).await;
                 assert_eq!(answer.code, 0, "shape {at} of {version}: {answer:?}");
-                assert_eq!(replica.ask(look_up("U", NEW)).await.code, 0, "shape {at}");
+                assert_eq!(replica.ask(look_up("U")).await.code, 0, "shape {at}");
             }
         }
     }
@@ -51,8 +52,7 @@ async fn the_order_configuration_comes_with_the_answer_unless_switched_off() {
             Replica::start_with(|config| config.remoting.return_order_conf = switched_on).await;
         let mut peer = replica.dial().await;
         assert_eq!(peer.ask(stock().registration()).await.body.len(), 0);
-        let namespace = ("namespace", "ORDER_TOPIC_CONFIG");
-        peer.ask(request(100, &[namespace, ("key", "T"), ("value", "a:4")])).await;
+        peer.ask(put("ORDER_TOPIC_CONFIG", "T", "a:4")).await;
         let answer = peer.ask(stock().registration()).await;
         let expected = if switched_on { r#"{"table":{"T":"a:4"}}"# } else { "" };
         assert_eq!((answer.code, text(&answer)), (0, expected));
@@ -104,10 +104,10 @@ async fn a_member_of_a_dledger_group_without_a_leader_is_known_and_serves_nobody
     assert!(text(&clusters).contains(r#"{-1:"a:10911"}"#), "{}", text(&clusters));
     let members = replica.ask(request(901, &[("clusterName", "C"), ("brokerName", "a")])).await;
     assert!(text(&members).contains(r#"{-1:"a:10911"}"#), "{}", text(&members));
-    assert_eq!(replica.ask(look_up("T", NEW)).await.code, 17);
+    assert_eq!(replica.ask(look_up("T")).await.code, 17);
     // Its leader is elected.
     assert_eq!(peer.ask(stock().and("V").registration()).await.code, 0);
-    let route = json(&replica.ask(look_up("T", NEW)).await);
+    let route = replica.route("T").await;
     assert_eq!(route["brokerDatas"][0]["brokerAddrs"], serde_json::json!({"0": "a:10911"}));
 }
 

@@ -4,7 +4,7 @@ use signpost_remoting::{HeaderKind, RemotingCommand};
 
 use crate::replica::{Replica, remark, request, text};
 
-fn put(namespace: &str, key: &str, value: &str) -> RemotingCommand {
+pub(crate) fn put(namespace: &str, key: &str, value: &str) -> RemotingCommand {
     request(100, &[("namespace", namespace), ("key", key), ("value", value)])
 }
 

@@ -8,13 +8,13 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::replica::{DEADLINE, NEW, Replica, look_up, request};
+use crate::replica::{DEADLINE, Replica, look_up, request};
 
 #[tokio::test]
 async fn requests_are_counted_by_name_and_by_their_answers_codes() {
     let replica = Replica::with_master(&["T"]).await;
     for topic in ["T", "T", "nowhere"] {
-        replica.ask(look_up(topic, NEW)).await;
+        replica.ask(look_up(topic)).await;
     }
     replica.ask(request(codes::GET_NAMESRV_CONFIG, &[])).await;
     for code in [4711, 4712] {
@@ -40,7 +40,7 @@ async fn a_request_is_one_debug_line_with_its_code_and_peer() {
     let replica = Replica::start().await;
     let mut peer = replica.dial().await;
     let address = peer.frames.get_ref().local_addr().expect("connected");
-    peer.ask(look_up("nowhere", NEW)).await;
+    peer.ask(look_up("nowhere")).await;
     let told = log.lines("code=105");
     let [line] = &told[..] else { panic!("one line for one request: {told:?}") };
     assert_contains(&line, &["DEBUG", "GET_ROUTEINFO_BY_TOPIC", &format!("peer={address}")]);
@@ -71,7 +71,7 @@ async fn who_speaks_tls_or_http_is_named_for_it() {
         (b"GET / HTTP/1.1\r\n\r\n", ["speaks HTTP", "--http-addr"], b"HTTP/1.1 400 "),
     ] {
         let replica = Replica::start().await;
-        let mut stream = TcpStream::connect(replica.address).await.expect("it listens");
+        let mut stream = TcpStream::connect(&replica.address).await.expect("it listens");
         stream.write_all(start).await.expect("connected");
         let mut answer = Vec::new();
         let read = timeout(DEADLINE, stream.read_to_end(&mut answer));
@@ -79,14 +79,13 @@ async fn who_speaks_tls_or_http_is_named_for_it() {
         assert!(answer.starts_with(answered), "{}", answer.escape_ascii());
         if answered.starts_with(b"HTTP") {
             let own = &replica.service.status().members[0].http;
-            let answer = String::from_utf8(answer).expect("text");
-            assert!(answer.contains(own.as_str()), "{own}: {answer}");
+            assert_contains(&String::from_utf8(answer).expect("text"), &[own]);
         }
         drop(stream);
         until_true("it is logged", || !log.lines(expected[0]).is_empty()).await;
         let told = log.lines("cut a connection");
         let last = told.last().expect("one line");
-        assert!(expected.iter().all(|part| last.contains(part)), "{last}");
+        assert_contains(last, &expected);
         assert!(!last.contains("--registration-bytes-max"), "{last}");
     }
 }

@@ -14,7 +14,7 @@ use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::replica::{DEADLINE, NEW, Peer, Replica, look_up, request};
+use crate::replica::{DEADLINE, Peer, Replica, look_up, request};
 
 /// Starts a replica without data. When the returned future is awaited, it stops the replica and waits for its end.
 fn empty_replica() -> (Arc<FakeLog>, SocketAddr, impl Future<Output = ()>) {
@@ -51,7 +51,7 @@ async fn a_new_replica_does_not_answer_from_the_beginning_of_its_log() {
     log.set_status(|status| status.initialized = true);
     let stream = until_within(DEADLINE, "it listens", || TcpStream::connect(address)).await;
     let mut peer = Peer::over(stream);
-    peer.send(look_up("T", NEW)).await;
+    peer.send(look_up("T")).await;
     // A replica that does not wait has answered by now that there is no such topic.
     sleep(Duration::from_millis(100)).await;
     log.apply(RouteCommand::Register(registration("a", 1, &["T"])));
@@ -76,10 +76,10 @@ async fn an_address_in_use_is_refused_at_once() {
 async fn a_replica_that_is_removed_answers_nothing_and_closes_its_listener() {
     let replica = Replica::with_master(&["T"]).await;
     let mut peer = replica.dial().await;
-    assert_eq!(peer.ask(look_up("T", NEW)).await.code, 0);
+    assert_eq!(peer.ask(look_up("T")).await.code, 0);
     replica.log.set_status(|status| status.removed = true);
     // The connection ends; what is still read before that is refused, with the others' addresses.
-    peer.send(look_up("T", NEW)).await;
+    peer.send(look_up("T")).await;
     if let Some(refused) = peer.hear().await {
         assert_eq!(refused.code, 1);
         assert!(refused.remark.expect("a remark").contains("http-2:8876"));

@@ -8,7 +8,7 @@ use signpost_testkit::{assert_contains, nonsense};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 
-use crate::replica::{DEADLINE, NEW, Replica, look_up, remark, request};
+use crate::replica::{DEADLINE, Replica, look_up, remark, request};
 
 #[tokio::test]
 async fn unknown_codes_are_3_in_both_header_kinds() {
@@ -86,7 +86,7 @@ async fn nonsense_is_answered_and_harms_nobody() {
     let fields: Vec<&str> = FIELDS.split(' ').collect();
     let replica = Replica::start().await;
     replica.master("good", &["T", "U"]);
-    let before = replica.ask(look_up("T", NEW)).await;
+    let before = replica.ask(look_up("T")).await;
     let mut peer = replica.dial().await;
     for _ in 0..3_000 {
         let request =
@@ -96,7 +96,7 @@ async fn nonsense_is_answered_and_harms_nobody() {
         assert_ne!(answer.code, 3, "{code} is served");
         assert!(answer.code >= 0, "{code} with {fields:?}: {answer:?}");
     }
-    assert_eq!(replica.ask(look_up("T", NEW)).await.body, before.body);
+    assert_eq!(replica.ask(look_up("T")).await.body, before.body);
     let view = replica.service.reads().view_unchecked();
     assert!(view.tables.topics().all(|(topic, _)| topic.len() <= 255), "an endless name got in");
     assert!(view.tables.brokers().all(|(name, _)| name.len() <= 255));

@@ -1,7 +1,6 @@
 //! A replica with a fake log that serves RocketMQ's protocol, and a client that checks what every answer
 //! must be.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,8 +18,8 @@ use signpost_namesrv::routes::command::{
 };
 use signpost_namesrv::service::NameService;
 use signpost_remoting::{FrameCodec, RemotingCommand};
-pub(crate) use signpost_testkit::requests::command as request;
-use tokio::net::{TcpListener, TcpStream};
+pub(crate) use signpost_testkit::requests::{command as request, route as look_up};
+use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tokio_util::codec::Framed;
@@ -38,7 +37,7 @@ pub(crate) const OLD: i32 = 317;
 pub(crate) struct Replica {
     pub(crate) log: Arc<FakeLog>,
     pub(crate) service: Arc<NameService>,
-    pub(crate) address: SocketAddr,
+    pub(crate) address: String,
     /// Serves, until the replica is removed.
     pub(crate) task: JoinHandle<()>,
 }
@@ -59,8 +58,7 @@ impl Replica {
         let mut config = NodeConfig::new(1, "tests");
         change(&mut config);
         let (log, service) = FakeLog::lead(config);
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-        let address = listener.local_addr().expect("bound");
+        let (listener, address) = signpost_testkit::listen().await;
         let never = CancellationToken::new();
         let task = tokio::spawn(remoting::serve_on(Arc::clone(&service), listener, never));
         Self { log, service, address, task }
@@ -88,12 +86,17 @@ impl Replica {
     }
 
     pub(crate) async fn dial(&self) -> Peer {
-        Peer::over(TcpStream::connect(self.address).await.expect("it listens"))
+        Peer::over(TcpStream::connect(&self.address).await.expect("it listens"))
     }
 
     /// One request on a connection of its own.
     pub(crate) async fn ask(&self, request: RemotingCommand) -> RemotingCommand {
         self.dial().await.ask(request).await
+    }
+
+    /// The route of a topic that exists.
+    pub(crate) async fn route(&self, topic: &str) -> Value {
+        json(&self.ask(look_up(topic)).await)
     }
 
     /// The answer of the same replica over HTTP.
@@ -153,11 +156,6 @@ pub(crate) fn stock_broker(name: &str, id: u64, address: &str, topics: &[&str]) 
     let (key, address) = (BrokerKey { id, ..master(name) }, address.to_owned());
     let protocol = Protocol::Remoting;
     Register { key, protocol, claim: None, address, ..registration(name, 1, topics) }
-}
-
-/// A route look-up by a client of this version.
-pub(crate) fn look_up(topic: &str, version: i32) -> RemotingCommand {
-    RemotingCommand { version, ..request(105, &[("topic", topic)]) }
 }
 
 /// A body that is standard JSON.

@@ -20,7 +20,7 @@ fn slave(name: &str, id: u64, topics: &[&str]) -> Register {
 #[tokio::test]
 async fn a_route_as_new_and_old_clients_read_it() {
     let replica = Replica::with_master(&["T"]).await;
-    let new = replica.ask(look_up("T", NEW)).await;
+    let new = replica.ask(look_up("T")).await;
     let expected = json!({
         "brokerDatas": [{"brokerAddrs": {"0": "a:10911"}, "brokerName": "a", "cluster": "C",
             "enableActingMaster": false}],
@@ -30,7 +30,7 @@ async fn a_route_as_new_and_old_clients_read_it() {
     });
     assert_eq!(json(&new), expected);
     assert_eq!(consistency(&new), None, "a quorum has confirmed it");
-    let old = replica.ask(look_up("T", OLD)).await;
+    let old = replica.ask(RemotingCommand { version: OLD, ..look_up("T") }).await;
     let former = text(&new)
         .replace(r#"{"0":"#, "{0:")
         .replace(r#","enableActingMaster":false"#, "")
@@ -49,7 +49,7 @@ async fn the_plain_form_is_that_of_http_byte_for_byte() {
         let path = topic.replace('%', "%25");
         let (status, over_http) = replica.http(&format!("/v1/routes/{path}")).await;
         assert_eq!(status, 200);
-        assert_eq!(text(&replica.ask(look_up(topic, NEW)).await), over_http, "{topic}");
+        assert_eq!(text(&replica.ask(look_up(topic)).await), over_http, "{topic}");
     }
 }
 
@@ -57,7 +57,7 @@ async fn the_plain_form_is_that_of_http_byte_for_byte() {
 async fn a_topic_that_does_not_exist_is_17_with_rocketmqs_words() {
     let replica = Replica::start().await;
     let begins = "No topic route info in name server for the topic: Never\n";
-    assert!(remark(replica.ask(look_up("Never", NEW)).await, 17).starts_with(begins));
+    assert!(remark(replica.ask(look_up("Never")).await, 17).starts_with(begins));
     assert!(remark(replica.ask(request(105, &[])).await, 17).contains("topic: null"));
 }
 
@@ -66,9 +66,9 @@ async fn order_configuration_is_part_of_a_route_when_it_is_switched_on() {
     for switched_on in [false, true] {
         let replica = Replica::start_with(|config| config.order_message_enable = switched_on).await;
         replica.master("a", &["T"]);
-        assert!(json(&replica.ask(look_up("T", NEW)).await).get("orderTopicConf").is_none());
+        assert!(replica.route("T").await.get("orderTopicConf").is_none());
         replica.apply(put_kv(ORDER_TOPIC_CONFIG, "T", "a:4"));
-        let route = json(&replica.ask(look_up("T", NEW)).await);
+        let route = replica.route("T").await;
         let expected = switched_on.then(|| json!("a:4"));
         assert_eq!(route.get("orderTopicConf"), expected.as_ref());
     }
@@ -123,6 +123,7 @@ async fn an_acting_master_is_a_view_and_changes_nothing() {
     prepare(&hidden);
     assert_eq!(shown.log.digest(), hidden.log.digest());
     for version in [NEW, OLD] {
+        let of_version = |topic| RemotingCommand { version, ..look_up(topic) };
         let addresses = |answer: RemotingCommand| {
             let route = TopicRouteData::from_json(&answer.body).expect("a route");
             assert_eq!(route.queue_datas[0].perm & 2, 0, "still closed to writers");
@@ -130,16 +131,16 @@ async fn an_acting_master_is_a_view_and_changes_nothing() {
         };
         let (one, two) = ("a-1:10911".to_owned(), "a-2:10911".to_owned());
         let as_it_is = vec![(1, one.clone()), (2, two.clone())];
-        let acting = addresses(shown.ask(look_up("T", version)).await);
+        let acting = addresses(shown.ask(of_version("T")).await);
         assert_eq!(acting, [(0, one), (2, two)]);
-        assert_eq!(addresses(hidden.ask(look_up("T", version)).await), as_it_is);
-        assert_eq!(addresses(shown.ask(look_up(member_topic, version)).await), as_it_is);
+        assert_eq!(addresses(hidden.ask(of_version("T")).await), as_it_is);
+        assert_eq!(addresses(shown.ask(of_version(member_topic)).await), as_it_is);
     }
     let (_, over_http) = shown.http("/v1/routes/T").await;
-    assert_eq!(over_http, text(&hidden.ask(look_up("T", NEW)).await), "HTTP shows the tables");
+    assert_eq!(over_http, text(&hidden.ask(look_up("T")).await), "HTTP shows the tables");
     // The master comes: nobody acts for it any more.
     shown.register(Register { enable_acting_master: Some(true), ..registration("a", 1, &topics) });
-    let route = json(&shown.ask(look_up("T", NEW)).await);
+    let route = shown.route("T").await;
     let expected = json!({"0": "a:10911", "1": "a-1:10911", "2": "a-2:10911"});
     assert_eq!(route["brokerDatas"][0]["brokerAddrs"], expected);
 }

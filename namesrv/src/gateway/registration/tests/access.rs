@@ -6,7 +6,7 @@ use signpost_api::NewProof;
 use signpost_remoting::{RemotingCommand, request, response};
 use tokio::time::sleep;
 
-use super::scene::{ClusterScene, HOST, Wire};
+use super::scene::{ClusterScene, HOST, Wire, oneway};
 use crate::access::{AccessChange, AccessMode, AccessRole};
 use crate::answers::ModeChange;
 use crate::fake_log::stock_broker::{Stock, stock};
@@ -99,8 +99,7 @@ async fn a_revoked_broker_renews_nothing_on_its_open_connection_even_by_the_same
     }
     assert_eq!(counts(), (1, 2));
     // It is told to register, for it would take an error for "unchanged".
-    let mut query = stock.unregistration();
-    query.code = request::QUERY_DATA_VERSION;
+    let query = RemotingCommand { code: request::QUERY_DATA_VERSION, ..stock.unregistration() };
     let answer = wire.ask_ok(query).await;
     assert_eq!(answer.ext.get("changed"), Some("true"));
     assert!(scene.is_alive("a"), "its lease has not ended");
@@ -117,9 +116,7 @@ async fn one_way_heartbeats_that_are_refused_are_counted() {
     let mut wire = scene.leader().connect();
     let denied = || scene.leader().service.counters().denied;
     for refused in 1..=3 {
-        let mut heartbeat = Stock::new("b", &[]).heartbeat();
-        heartbeat.mark_oneway();
-        wire.send(heartbeat).await;
+        wire.send(oneway(Stock::new("b", &[]).heartbeat())).await;
         scene.until(Duration::from_secs(1), |_| denied() == refused).await;
     }
     assert!(!wire.closes_within(Duration::from_secs(1)).await);

@@ -13,7 +13,7 @@ use signpost_raft::replica::{CallFuture, CallHandler};
 use signpost_remoting::response;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::scene::{ClusterScene, HOST, Port, Wires};
+use super::scene::{ClusterScene, HOST, Port, Wires, oneway};
 use crate::errors::Unavailable;
 use crate::fake_log::stock_broker::{self, Stock};
 use crate::fake_log::{Rounds, master};
@@ -130,10 +130,8 @@ async fn a_broker_whose_only_replica_was_restarted_is_gone_when_it_is_killed_bef
 #[tokio::test(start_paused = true)]
 async fn a_heartbeat_that_comes_together_with_the_end_of_its_connection_keeps_nobody() {
     let (scene, mut wires) = with_broker_at(&[1, 2, 3]).await;
-    let mut heartbeat = stock().heartbeat();
-    heartbeat.mark_oneway();
     // The replicas read both at once.
-    wires.send(heartbeat).await;
+    wires.send(oneway(stock().heartbeat())).await;
     scene.kill(wires);
     scene.is_gone_within(SOON).await;
 }
@@ -167,8 +165,8 @@ async fn a_broker_that_is_killed_while_it_waits_for_an_answer_is_gone_too() {
 
 #[tokio::test(start_paused = true)]
 async fn who_lives_stays_when_all_its_connections_are_closed_by_others() {
-    let scene = ClusterScene::new();
-    drop(scene.listening(&[1, 2, 3], &stock()).await);
+    let (scene, wires) = with_broker_at(&[1, 2, 3]).await;
+    drop(wires);
     // It comes back with its next registration, 30 s later, and is killed before the one after.
     sleep(Duration::from_secs(29)).await;
     assert!(scene.is_alive("a"));

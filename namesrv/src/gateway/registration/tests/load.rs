@@ -6,7 +6,7 @@ use bytes::Bytes;
 use signpost_testkit::random::number_from;
 use tokio::time::{sleep, timeout};
 
-use super::scene::ClusterScene;
+use super::scene::{ClusterScene, oneway};
 use crate::fake_log::stock_broker::{Stock, stock};
 use crate::fake_log::{Decision, Proposals, Rounds};
 
@@ -112,8 +112,7 @@ async fn one_way_heartbeats_that_wait_are_not_read_without_end() {
     let mut wire = scene.leader().connect();
     wire.register_ok(&stock).await;
     scene.leader().log.set_rounds(Rounds::Hold);
-    let mut heartbeat = stock.heartbeat();
-    heartbeat.mark_oneway();
+    let heartbeat = oneway(stock.heartbeat());
     let mut sent = 0;
     while sent < MANY
         && timeout(Duration::from_millis(100), wire.send(heartbeat.clone())).await.is_ok()

@@ -8,7 +8,7 @@ use signpost_remoting::body::{TopicConfig, TopicQueueMappingInfo};
 use signpost_remoting::response;
 use tokio::time::sleep;
 
-use super::scene::{ClusterScene, with_stock};
+use super::scene::{ClusterScene, oneway, with_stock};
 use crate::fake_log::stock_broker::{Stock, stock};
 use crate::fake_log::{Proposals, Rounds, master};
 use crate::service::PeerCallHandler;
@@ -69,10 +69,9 @@ async fn a_registration_survives_an_election() {
 
 #[tokio::test(start_paused = true)]
 async fn an_answer_that_was_lost_is_asked_for_again() {
-    let (scene, stock) = (ClusterScene::new(), stock());
+    let scene = ClusterScene::new();
     scene.leader().log.set_proposals(Proposals::ApplyAndForget);
-    let mut wire = scene.leader().connect();
-    wire.register_ok(&stock).await;
+    scene.leader().connect().register_ok(&stock()).await;
     assert_eq!(scene.proposed().len(), 1);
 }
 
@@ -201,10 +200,8 @@ async fn a_slave_is_told_its_master_also_when_nothing_changes() {
 async fn a_one_way_registration_is_carried_out_though_the_broker_hangs_up() {
     let scene = ClusterScene::new();
     let mut wire = scene.replica(2).connect();
-    let mut registration = stock().registration();
-    registration.mark_oneway();
     scene.leader().log.set_rounds(Rounds::Delay(Duration::from_millis(100)));
-    wire.send(registration).await;
+    wire.send(oneway(stock().registration())).await;
     drop(wire);
     scene.until(Duration::from_secs(5), |scene| scene.is_alive("a")).await;
 }

@@ -296,6 +296,11 @@ pub(super) async fn with_stock() -> (ClusterScene, Stock, Wires) {
     (scene, stock(), wires)
 }
 
+pub(super) fn oneway(mut request: RemotingCommand) -> RemotingCommand {
+    request.mark_oneway();
+    request
+}
+
 /// One connection of a broker. Dropped, it is closed by the broker.
 pub(super) struct Wire(Framed<DuplexStream, FrameCodec>);
 

@@ -1,6 +1,7 @@
 //! What signatures and certificates prove, and when they prove nothing.
 
 use signpost_remoting::DialTls;
+use signpost_testkit::assert_contains;
 use signpost_testkit::certificates::TestAuthority;
 use signpost_tls::{ServerCheck, TlsClient, TlsKeys};
 
@@ -23,9 +24,8 @@ async fn a_recorded_lookup_that_comes_back_as_a_deletion_deletes_nothing_in_plai
         // Where nobody can listen, nobody can have recorded it.
         assert_eq!(replica.has_topic("T"), !is_trusted, "{answer:?}");
         if !is_trusted {
-            let why = answer.remark.expect("a reason");
             let words = ["access denied by Signpost", "AccessKey admin", "--trusted-networks"];
-            assert!(words.iter().all(|word| why.contains(word)), "{why}");
+            assert_contains(&answer.remark.expect("a reason"), &words);
         }
     }
 }
@@ -93,7 +93,7 @@ async fn the_key_that_mqadmin_is_shipped_with_reads_and_does_not_write() {
     }
     let refused = replica.send(&mqadmin, write(code::DELETE_TOPIC_IN_NAMESRV)).await;
     let why = refused.remark.expect("a reason");
-    assert!(why.contains("needs the role admin") && why.contains("no credential has"), "{why}");
+    assert_contains(&why, &["needs the role admin", "no credential has"]);
 }
 
 #[tokio::test]
