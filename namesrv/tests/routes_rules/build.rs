@@ -2,6 +2,7 @@
 
 use signpost_namesrv::fake_log::registration;
 pub(crate) use signpost_namesrv::fake_log::{by, expiry, put_kv, unregistration};
+use signpost_namesrv::routes::command::RouteOutcome::Registered;
 use signpost_namesrv::routes::command::*;
 use signpost_namesrv::routes::{RouteTables, RouteView};
 
@@ -35,27 +36,21 @@ impl Log {
 
     /// Registers, which must begin a new epoch.
     pub(crate) fn begin(&mut self, register: &Register) {
-        match self.register(register) {
-            RouteOutcome::Registered { new_epoch: true, changed: true, .. } => {}
-            other => panic!("no new epoch: {other:?}"),
-        }
+        let got = self.register(register);
+        assert!(matches!(got, Registered { new_epoch: true, changed: true, .. }), "{got:?}");
     }
 
     /// Registers, which must be a change of the live epoch.
     pub(crate) fn change(&mut self, register: &Register) {
-        match self.register(register) {
-            RouteOutcome::Registered { new_epoch: false, changed: true, .. } => {}
-            other => panic!("no change: {other:?}"),
-        }
+        let got = self.register(register);
+        assert!(matches!(got, Registered { new_epoch: false, changed: true, .. }), "{got:?}");
     }
 
     /// Registers, which must change nothing at all.
     pub(crate) fn repeat(&mut self, register: &Register) {
         let digest = self.tables.digest();
-        match self.register(register) {
-            RouteOutcome::Registered { new_epoch: false, changed: false, .. } => {}
-            other => panic!("no retry: {other:?}"),
-        }
+        let got = self.register(register);
+        assert!(matches!(got, Registered { new_epoch: false, changed: false, .. }), "{got:?}");
         assert_eq!(self.tables.digest(), digest, "a retry changed the tables");
     }
 
