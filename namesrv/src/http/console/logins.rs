@@ -167,7 +167,7 @@ pub(super) fn log_out(request: &PageRequest) -> Response {
     replace_login(request, None, "/")
 }
 
-/// Where the visitor goes after the login. It is always a page of this console.
+/// Where the visitor goes after the login. It is always a path of this console.
 fn next(request: &PageRequest) -> &str {
     let next = request.fields.text("next");
     let path = next.split('?').next().unwrap_or_default();
