@@ -40,6 +40,12 @@ pub fn command(code: i32, fields: &[(&str, &str)]) -> RemotingCommand {
     RemotingCommand::request(code).with_ext(fields.iter().copied().collect())
 }
 
+/// The same request, marked so that it gets no answer.
+pub fn oneway(mut request: RemotingCommand) -> RemotingCommand {
+    request.mark_oneway();
+    request
+}
+
 /// Asks a name server for the route of a topic.
 pub fn route(topic: &str) -> RemotingCommand {
     command(request::GET_ROUTEINFO_BY_TOPIC, &[("topic", topic)])

@@ -6,7 +6,7 @@ use signpost_broker::Broker;
 use signpost_remoting::message::properties;
 use signpost_remoting::send::{SendHeader, SendResponse};
 use signpost_remoting::{HeaderKind, RemotingCommand, response};
-use signpost_testkit::requests::{frames, send};
+use signpost_testkit::requests::{frames, oneway, send};
 
 use crate::support::{Stage, batch_of, command, header, header_with};
 
@@ -63,10 +63,9 @@ async fn all_three_codes_are_stored_as_they_were_sent() {
 async fn a_one_way_send_is_stored_though_its_sender_hangs_up_at_once() {
     use tokio::io::AsyncWriteExt as _;
     let stage = Stage::start(&[]).await;
-    let mut oneway = command(10, &header("New", 0), "first");
-    oneway.mark_oneway();
+    let request = oneway(command(10, &header("New", 0), "first"));
     let mut stream = tokio::net::TcpStream::connect(stage.broker.addr()).await.unwrap();
-    stream.write_all(&frames(&[oneway])).await.unwrap();
+    stream.write_all(&frames(&[request])).await.unwrap();
     drop(stream);
     // Its topic is created first, and the name cluster is told; by then the request has been read.
     stage.names.until("topic created", |asked| !asked.patches.is_empty()).await;

@@ -10,7 +10,7 @@ use signpost_remoting::{Client, ClientOptions, InvokeError, RemotingCommand, Rep
 use tokio::time::{Instant, sleep};
 
 use crate::SECOND;
-use crate::net::{Net, PIPE_BYTES, after_code_ms, answering, echo, request};
+use crate::net::{Net, PIPE_BYTES, Raw, after_code_ms, answering, echo, request};
 
 const BROKER: &str = "broker:10911";
 
@@ -80,7 +80,7 @@ async fn what_stood_behind_others_when_the_connection_broke_is_definite() {
         client.invoke(BROKER, request(10, 0), 10 * SECOND).await
     };
     let peer = async {
-        let stream = arrivals.next().await;
+        let stream = Raw::accept(&mut arrivals).await;
         sleep(2 * SECOND).await;
         drop(stream);
     };
@@ -99,8 +99,8 @@ async fn after_a_silent_timeout_the_next_call_takes_a_new_connection() {
         client.invoke(BROKER, request(10, 0), SECOND).await.unwrap()
     };
     let peers = async {
-        let hung = arrivals.next().await;
-        let mut good = arrivals.next().await;
+        let hung = Raw::accept(&mut arrivals).await;
+        let mut good = Raw::accept(&mut arrivals).await;
         let asked = good.receive().await.unwrap();
         good.answer(&asked, "").await;
         (hung, good)
@@ -146,7 +146,7 @@ async fn requests_of_the_server_are_answered_by_the_handler_or_with_3() {
     for (client, code) in [(plain, response::REQUEST_CODE_NOT_SUPPORTED), (serving, 0)] {
         let call = client.invoke(BROKER, request(34, 0), SECOND);
         let server = async {
-            let mut raw = arrivals.next().await;
+            let mut raw = Raw::accept(&mut arrivals).await;
             let asked = raw.receive().await.unwrap();
             // The same id from the other direction is another request.
             let answered = raw.ask(&request(220, asked.opaque)).await;

@@ -1,6 +1,5 @@
 //! A network in memory, servers on it, and peers that read and write frames themselves.
 
-use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -14,6 +13,7 @@ use signpost_remoting::{
     Client, ClientOptions, Connection, FrameCodec, Handler, RemotingCommand, Reply, ServerLimits,
     serve,
 };
+use signpost_testkit::pipes::{Arrivals, peer};
 use signpost_testkit::requests::frames;
 use signpost_testkit::wait::until_within;
 use signpost_tls::PortSecurity;
@@ -27,31 +27,6 @@ use crate::SECOND;
 
 /// What a pipe of this network holds before its writer waits.
 pub(crate) const PIPE_BYTES: usize = 1024;
-
-/// Where connections of the network arrive.
-pub(crate) struct Arrivals(mpsc::UnboundedReceiver<DuplexStream>);
-
-impl Arrivals {
-    /// The next connection, for a test that plays the server.
-    pub(crate) async fn next(&mut self) -> Raw {
-        Raw::new(self.0.recv().await.unwrap())
-    }
-}
-
-impl Listener for Arrivals {
-    type Io = DuplexStream;
-
-    async fn accept(&mut self) -> io::Result<(DuplexStream, SocketAddr)> {
-        match self.0.recv().await {
-            Some(stream) => Ok((stream, peer())),
-            None => std::future::pending().await,
-        }
-    }
-}
-
-pub(crate) fn peer() -> SocketAddr {
-    ([192, 0, 2, 1], 4711).into()
-}
 
 /// The way into the network.
 #[derive(Clone)]
@@ -187,6 +162,11 @@ impl Raw {
         Self(FramedRead::new(stream, FrameCodec::default()))
     }
 
+    /// The next connection, for a test that plays the server.
+    pub(crate) async fn accept(arrivals: &mut Arrivals) -> Self {
+        Self::new(arrivals.0.recv().await.unwrap())
+    }
+
     pub(crate) fn stream(&mut self) -> &mut DuplexStream {
         self.0.get_mut()
     }
@@ -238,10 +218,4 @@ pub(crate) fn after_code_ms(_connection: &Connection, request: RemotingCommand) 
 
 pub(crate) fn request(code: i32, opaque: i32) -> RemotingCommand {
     RemotingCommand { opaque, ..RemotingCommand::request(code) }
-}
-
-pub(crate) fn oneway(code: i32, opaque: i32) -> RemotingCommand {
-    let mut request = request(code, opaque);
-    request.mark_oneway();
-    request
 }

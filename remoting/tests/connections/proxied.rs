@@ -3,12 +3,13 @@
 use signpost_remoting::connection::CloseReason;
 use signpost_remoting::{Connection, RemotingCommand, Reply};
 use signpost_testkit::assert_contains;
+use signpost_testkit::pipes::peer;
 use signpost_testkit::requests::frames;
 use tokio::io::AsyncReadExt as _;
 use tokio::time::{Instant, sleep};
 
 use crate::SECOND;
-use crate::net::{answering, peer, request};
+use crate::net::{answering, request};
 
 const V2_START: &[u8] = b"\r\n\r\n\0\r\nQUIT\n";
 

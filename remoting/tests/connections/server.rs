@@ -8,14 +8,14 @@ use signpost_remoting::{
     Connection, FrameCodec, HeaderKind, OtherProtocol, RemotingCommand, Reply, response,
 };
 use signpost_testkit::assert_contains;
-use signpost_testkit::requests::frames;
+use signpost_testkit::requests::{frames, oneway};
 use signpost_tls::PortSecurity;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::codec::FramedRead;
 
 use crate::SECOND;
-use crate::net::{Raw, after_code_ms, answering, echo, oneway, request};
+use crate::net::{Raw, after_code_ms, answering, echo, request};
 
 /// Answers code 0 at once, 1 with an error, 2 never, 3 by closing the connection.
 fn by_code(connection: &Connection, request: RemotingCommand) -> Reply {
@@ -50,7 +50,7 @@ async fn answers_overtake_each_other_and_mirror_their_requests() {
 async fn one_way_requests_get_no_answer_and_others_always_do() {
     let server = answering(echo).start();
     let mut raw = server.connect();
-    raw.send(&oneway(15, 1)).await;
+    raw.send(&oneway(request(15, 1))).await;
     assert_eq!(raw.ask(&request(15, 2)).await.opaque, 2);
     raw.receives_nothing_for(SECOND).await;
 }
@@ -329,7 +329,7 @@ async fn a_peer_closes_cleanly_unless_it_waits_for_an_answer_or_has_just_got_an_
         (None, &[][..], 0, true),
         (None, &[0], 0, true),
         (Some(request(2, 1)), &[0], 1, false),
-        (Some(oneway(2, 1)), &[0], 0, true),
+        (Some(oneway(request(2, 1))), &[0], 0, true),
         (None, &[1], 0, false),
         (None, &[1, 0], 0, true),
     ] {
@@ -353,7 +353,7 @@ async fn requests_that_were_not_begun_count_too() {
     let mut server = answering(by_code).start_with(|limits| limits.connection.max_in_flight = 1);
     let mut raw = server.connect();
     // In one write: while the first is being answered, the second is held.
-    raw.write(&frames(&[oneway(2, 1), request(0, 2)])).await;
+    raw.write(&frames(&[oneway(request(2, 1)), request(0, 2)])).await;
     sleep(SECOND).await;
     drop(raw);
     server.shut_down().await;

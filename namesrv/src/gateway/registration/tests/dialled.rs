@@ -11,9 +11,10 @@ use parking_lot::Mutex;
 use signpost_raft::machine::NodeId;
 use signpost_raft::replica::{CallFuture, CallHandler};
 use signpost_remoting::response;
+use signpost_testkit::requests::oneway;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::scene::{ClusterScene, HOST, Port, Wires, oneway};
+use super::scene::{ClusterScene, HOST, Port, Wires};
 use crate::errors::Unavailable;
 use crate::fake_log::stock_broker::{self, Stock};
 use crate::fake_log::{Rounds, master};

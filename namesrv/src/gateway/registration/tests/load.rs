@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use signpost_testkit::random::number_from;
+use signpost_testkit::requests::oneway;
 use tokio::time::{sleep, timeout};
 
-use super::scene::{ClusterScene, oneway};
+use super::scene::ClusterScene;
 use crate::fake_log::stock_broker::{Stock, stock};
 use crate::fake_log::{Decision, Proposals, Rounds};
 

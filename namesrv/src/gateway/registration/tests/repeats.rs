@@ -6,9 +6,10 @@ use std::time::Duration;
 use signpost_remoting::body::registration::crc32;
 use signpost_remoting::body::{TopicConfig, TopicQueueMappingInfo};
 use signpost_remoting::response;
+use signpost_testkit::requests::oneway;
 use tokio::time::sleep;
 
-use super::scene::{ClusterScene, oneway, with_stock};
+use super::scene::{ClusterScene, with_stock};
 use crate::fake_log::stock_broker::{Stock, stock};
 use crate::fake_log::{Proposals, Rounds, master};
 use crate::service::PeerCallHandler;

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -12,8 +11,8 @@ use parking_lot::Mutex;
 use signpost_raft::machine::{Index, NodeId};
 use signpost_raft::network::{Network, NetworkFuture, Stream};
 use signpost_raft::replica::CallFuture;
-use signpost_remoting::server::Listener;
 use signpost_remoting::{FrameCodec, RemotingCommand, ServerLimits, response, serve};
+use signpost_testkit::pipes::{self, Arrivals};
 use signpost_testkit::wait::until_within;
 use tokio::io::{DuplexStream, duplex};
 use tokio::sync::mpsc;
@@ -57,7 +56,7 @@ pub(super) struct ClusterScene {
 }
 
 /// Where all brokers of these tests come from.
-pub(super) const HOST: &str = "192.0.2.1";
+pub(super) const HOST: &str = pipes::HOST;
 
 /// What becomes of a connection to a broker's address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -102,19 +101,6 @@ impl Network for Hosts {
             }
             Err(io::ErrorKind::ConnectionRefused.into())
         })
-    }
-}
-
-struct Arrivals(mpsc::UnboundedReceiver<DuplexStream>);
-
-impl Listener for Arrivals {
-    type Io = DuplexStream;
-
-    async fn accept(&mut self) -> io::Result<(DuplexStream, SocketAddr)> {
-        match self.0.recv().await {
-            Some(stream) => Ok((stream, format!("{HOST}:4711").parse().expect("an address"))),
-            None => std::future::pending().await,
-        }
     }
 }
 
@@ -294,11 +280,6 @@ pub(super) async fn with_stock() -> (ClusterScene, Stock, Wires) {
     let scene = ClusterScene::new();
     let wires = scene.broker(&stock()).await;
     (scene, stock(), wires)
-}
-
-pub(super) fn oneway(mut request: RemotingCommand) -> RemotingCommand {
-    request.mark_oneway();
-    request
 }
 
 /// One connection of a broker. Dropped, it is closed by the broker.
