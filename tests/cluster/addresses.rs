@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
+use signpost_client::ReadMode;
 use signpost_client::types::ClusterStatus;
-use signpost_client::{Client, ReadMode};
 use signpost_local::plan::Membership;
 use signpost_testkit::wait::{until, until_seen};
 
@@ -87,7 +87,7 @@ async fn brokers_and_clients_outlive_all_replicas_that_they_were_given() {
     let first_ones = cluster.ids();
     let client = cluster.client();
     // It was given one address alone, and keeps a lease.
-    let one = Client::new([cluster.http(1).to_string()], Default::default()).expect("an address");
+    let one = cluster.client_at(1, Default::default());
     let keepers =
         [keep(client.clone(), "broker-a", &["topic"]).await, keep(one, "broker-b", &[]).await];
     let (given, listen) = (cluster.namesrv(), cluster.port());

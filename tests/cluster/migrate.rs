@@ -19,7 +19,6 @@ use crate::support::brokers::register;
 use crate::support::calls::client;
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::process::Process;
-use crate::support::program::Ended;
 use crate::support::security::Certificates;
 
 const ORDER: &str = "ORDER_TOPIC_CONFIG";
@@ -52,14 +51,9 @@ fn patient() -> Options {
     Options { call_timeout: PATIENCE, attempt_timeout: PATIENCE, ..Options::default() }
 }
 
-/// Runs `signpost migrate`, with time enough for a busy machine.
-async fn run(cluster: &Cluster, words: &str) -> Ended {
-    cluster.signpost(&format!("migrate {words} --timeout 30s")).await
-}
-
 /// The exit code and the answer of `signpost migrate … -o json`.
 async fn migrate(cluster: &Cluster, words: &str) -> (i32, Value) {
-    let ended = run(cluster, &format!("{words} -o json")).await;
+    let ended = cluster.migrate(&format!("{words} -o json")).await;
     let answer = serde_json::from_str(&ended.stdout).unwrap_or_else(|_| panic!("{ended:?}"));
     (ended.code, answer)
 }
@@ -85,10 +79,10 @@ async fn the_way_back_warns_of_groups_that_would_lose_their_controller() {
     let check = format!("check --to {}", old.address);
     let warning = "Signpost is the controller of broker groups";
     cluster.signpost("groups").await.exits(0, &["no groups"]);
-    assert!(!run(&cluster, &check).await.stdout.contains(warning));
+    assert!(!cluster.migrate(&check).await.stdout.contains(warning));
 
     GroupBroker::new("a", 1, &cluster.name_servers()).await.join(PATIENCE).await;
-    run(&cluster, &check).await.says(&[warning]);
+    cluster.migrate(&check).await.says(&[warning]);
 }
 
 #[tokio::test]
@@ -121,7 +115,7 @@ async fn clients_may_move_when_nothing_is_missing_and_back_when_nothing_is_missi
     register(&ours, "b", &["orders"], (1, 1)).await.unwrap();
     let (leader, [down, _]) = cluster.roles().await;
     cluster.kill(down);
-    let ended = run(&cluster, &format!("check --from {stock}")).await;
+    let ended = cluster.migrate(&format!("check --from {stock}")).await;
     ended.says(&[
         "the stock name servers disagree",
         &format!("The replica {} was not compared", cluster.remoting(down)),
@@ -137,7 +131,7 @@ async fn clients_may_move_when_nothing_is_missing_and_back_when_nothing_is_missi
     assert_eq!((code, &report["ready"], differences(&report)), (0, &json!(true), Vec::new()));
 
     two.process.kill();
-    let ended = run(&cluster, &format!("check --from {stock}")).await;
+    let ended = cluster.migrate(&format!("check --from {stock}")).await;
     ended.exits(1, &["cannot connect", &format!("Get an answer from {}", two.address), "may NOT"]);
 
     // The last replica still answers stock clients, but nobody is to be moved to it.
@@ -159,7 +153,7 @@ async fn wrong_addresses_are_named() {
         (format!("check --from localhost:{}", own.port()), 64, "Signpost's own replicas"),
         ("kv-back".to_owned(), 64, "either --to"),
     ] {
-        run(&cluster, &words).await.exits(code, &[said]);
+        cluster.migrate(&words).await.exits(code, &[said]);
     }
 }
 

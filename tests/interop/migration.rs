@@ -18,7 +18,6 @@ use tokio::time::Instant;
 use crate::routes::{of, shown};
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::process::Process;
-use crate::support::program::Ended;
 use crate::support::stock::broker::Broker;
 use crate::support::stock::clients::{
     Clients, Heard, PairOptions, RECEIVED_WITHIN, Received, heard,
@@ -77,10 +76,10 @@ async fn an_installation_under_load_moves_in_and_back_and_loses_nothing() {
 
     let files = homes.each_ref().map(|home| kv_file(home).display().to_string());
     let check = format!("check --from {old} --namespaces-of {}", files[0]);
-    let early = migrate(&cluster, &check).await;
+    let early = cluster.migrate(&check).await;
     early.exits(1, &["KV own, key odd: missing", "broker broker-4, id 0: missing", "may NOT"]);
     for (file, written) in files.iter().zip(["Values written: 2.", "Values written: 0."]) {
-        migrate(&cluster, &format!("kv {file}")).await.says(&[written]);
+        cluster.migrate(&format!("kv {file}")).await.says(&[written]);
     }
     let ours = cluster.client();
     let odd = until("an answer", || ours.kv("own", "odd", ReadMode::Linearizable)).await.value;
@@ -108,10 +107,10 @@ async fn an_installation_under_load_moves_in_and_back_and_loses_nothing() {
     let homes = ["back-5", "back-4"].map(|name| cluster.directory(name));
     let (namespaces, file) = (format!("--namespaces-of {}", files[0]), kv_file(&homes[1]));
     cluster.directory("back-4/namesrv");
-    migrate(&cluster, &format!("kv-back {namespaces} --out {}", file.display())).await.ok();
+    cluster.migrate(&format!("kv-back {namespaces} --out {}", file.display())).await.ok();
     let _name_servers = start_name_servers(addresses, &homes).await;
     // One has read the file, and the other is empty.
-    let copied = migrate(&cluster, &format!("kv-back {namespaces} --to {old}")).await;
+    let copied = cluster.migrate(&format!("kv-back {namespaces} --to {old}")).await;
     copied.says(&["Values written: 3."]);
     point(&mut mqadmin, &five, &both).await;
     until_ready(&cluster, &format!("check --to {old} {namespaces}")).await;
@@ -152,13 +151,9 @@ async fn set(mqadmin: &mut Mqadmin, words: &[&str]) {
     mqadmin.until(words, is_done).await;
 }
 
-async fn migrate(cluster: &Cluster, words: &str) -> Ended {
-    cluster.signpost(&format!("migrate {words} --timeout 30s")).await
-}
-
 /// Repeats a check until it succeeds.
 async fn until_ready(cluster: &Cluster, check: &str) {
-    let check = async || migrate(cluster, check).await.result();
+    let check = async || cluster.migrate(check).await.result();
     let report = retry(STEP_WITHIN, Duration::from_millis(200), check).await;
     eprintln!("{}", report.expect("clients may be moved"));
 }

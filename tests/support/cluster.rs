@@ -221,11 +221,15 @@ impl Cluster {
         self.local.client(options).expect("addresses")
     }
 
+    /// A client that is given the address of this replica only.
+    pub(crate) fn client_at(&self, id: u64, options: Options) -> Client {
+        Client::new([self.http(id).to_string()], options).expect("an address")
+    }
+
     /// A client that begins with this replica and carries its admin token.
     pub(crate) fn admin(&self, id: u64) -> Client {
-        let options =
-            Options { admin_token: Some(Secret::from(self.token(id))), ..Options::default() };
-        Client::new([self.http(id).to_string()], options).expect("an address")
+        let admin_token = Some(Secret::from(self.token(id)));
+        self.client_at(id, Options { admin_token, ..Options::default() })
     }
 
     pub(crate) fn token(&self, id: u64) -> String {
@@ -250,6 +254,11 @@ impl Cluster {
     pub(crate) async fn produce_once(&self, words: &str) {
         let line = format!("produce {words} --attempt-timeout 30s --send-timeout 30s");
         self.signpost(&line).await.ok();
+    }
+
+    /// Runs `signpost migrate`, with enough time for a busy machine.
+    pub(crate) async fn migrate(&self, words: &str) -> Ended {
+        self.signpost(&format!("migrate {words} --timeout 30s")).await
     }
 
     /// Runs `signpost` as whoever can read the admin token of this replica.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use hyper::Method;
 use serde_json::{Value, json};
 use signpost_client::types::{AccessMode, Refusals, Secret};
-use signpost_client::{Client, Options, ReadMode};
+use signpost_client::{Options, ReadMode};
 use signpost_local::http;
 use signpost_local::http::Request;
 use signpost_testkit::wait::{PATIENCE, until_seen};
@@ -152,8 +152,7 @@ async fn a_revoked_proof_proves_nothing_from_its_index_on() {
 fn writing(cluster: &Cluster, token: &Path) -> Load<(u64, Result<u64, Option<u16>>)> {
     let token = fs::read_to_string(token).expect("a token was made");
     let clients = cluster.ids().into_iter().map(|id| {
-        let client = Client::new([cluster.http(id).to_string()], Options::default());
-        let client = client.expect("an address");
+        let client = cluster.client_at(id, Options::default());
         client.set_token(Some(Secret::from(token.trim())));
         client
     });

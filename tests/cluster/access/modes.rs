@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use signpost_client::types::{AccessMode, Registration};
-use signpost_client::{Client, LeaseKeeper, Options, ReadMode};
+use signpost_client::{LeaseKeeper, Options, ReadMode};
 use signpost_remoting::{Client as RemotingClient, response};
 use signpost_testkit::wait::{PATIENCE, until, until_seen};
 use signpost_tls::TlsClient;
@@ -69,8 +69,8 @@ async fn modes_change_under_load_and_only_strangers_notice() {
     strangers.until_more(CALLS).await;
     // It was not there when the mode changed.
     cluster.start_replica(leader).await;
-    let late = Client::new([cluster.http(leader).to_string()], Options::default());
-    let refused = register(&late.expect("an address"), "stranger-late", &[], (1, 1)).await;
+    let late = cluster.client_at(leader, Options::default());
+    let refused = register(&late, "stranger-late", &[], (1, 1)).await;
     assert_eq!(refused.expect_err("a stranger").status(), Some(401));
     strangers.until_more(CALLS).await;
     let opened = until("it is open", || set_mode(&ops, AccessMode::Open, false)).await;

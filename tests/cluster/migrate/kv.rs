@@ -21,9 +21,9 @@ async fn a_file_is_checked_before_anything_is_written_and_may_be_given_twice() {
             .unwrap();
     };
 
-    run(&cluster, &kv("")).await.says(&["kvConfig.json", "never had a KV value"]);
+    cluster.migrate(&kv("")).await.says(&["kvConfig.json", "never had a KV value"]);
     save(json!({ORDER: {"orders": "a:4"}, "own": {"": "no key"}}));
-    let ended = run(&cluster, &kv("")).await;
+    let ended = cluster.migrate(&kv("")).await;
     ended.says(&["nothing was written", "namespace \"own\", key \"\""]);
     assert_eq!((ended.code, values(&ours, ORDER).await), (1, json!({})));
 
