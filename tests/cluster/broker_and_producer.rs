@@ -7,7 +7,6 @@ use signpost_broker::store::read_all;
 
 use crate::support::brokers::listed;
 use crate::support::cluster::{Cluster, Settings};
-use crate::support::logs;
 
 const TTL: Duration = Duration::from_secs(5);
 
@@ -32,8 +31,7 @@ async fn no_message_is_lost_when_the_name_leader_dies() {
     broker.says(": registered ").await;
     let log = broker.log();
     assert_eq!(log.lines().filter(|line| line.contains(": registered ")).count(), 1, "{log}");
-    let allowed = ["name cluster: will try again"];
-    assert_eq!(logs::unexpected(&log, &allowed), Vec::<String>::new());
+    broker.assert_clean_log(&["name cluster: will try again"]);
     drop(broker);
     let dir = cluster.path("broker-a");
     let log_id = signpost_broker::log_id(&dir).expect("its identity");

@@ -77,6 +77,12 @@ impl Process {
         let said = self.0.until_logged(words, SAID_WITHIN).await;
         said.unwrap_or_else(|error| panic!("{error}"));
     }
+
+    /// Asserts that its log has no warning, error or panic, except those with a fragment that is `allowed`.
+    #[track_caller]
+    pub(crate) fn assert_clean_log(&self, allowed: &[&str]) {
+        assert_eq!(super::logs::unexpected(&self.log(), allowed), [""; 0], "{}", self.name());
+    }
 }
 
 impl Drop for Process {

@@ -9,7 +9,6 @@ use signpost_testkit::wait::{until, until_seen};
 
 use crate::support::calls::{self, client};
 use crate::support::cluster::Cluster;
-use crate::support::logs;
 use crate::support::process::Process;
 
 pub(super) const NAME: &str = "ours";
@@ -42,8 +41,7 @@ impl Ours {
 
     /// Its log has no warning that does not belong to what happens here.
     pub(super) fn said_nothing_unexpected(&self) {
-        let allowed = ["cut the commit log's torn tail, never acknowledged"];
-        assert_eq!(logs::unexpected(&self.process.log(), &allowed), Vec::<String>::new());
+        self.process.assert_clean_log(&["cut the commit log's torn tail, never acknowledged"]);
     }
 
     /// An offset that one of 14, 30 and 31 answers.

@@ -5,7 +5,6 @@ use std::net::SocketAddr;
 use std::os::unix::process::ExitStatusExt as _;
 
 use crate::support::cluster::Cluster;
-use crate::support::logs;
 use crate::support::process::Process;
 use crate::support::proxy::Proxy;
 
@@ -90,7 +89,7 @@ impl Broker {
     /// Nothing in its log is unexpected, and it runs.
     pub(crate) fn assert_sound(&mut self) {
         assert_eq!(self.process.end(), None, "{} ended by itself", self.name);
-        assert_eq!(logs::unexpected(&self.process.log(), ALLOWED), [""; 0], "{}", self.name);
+        self.process.assert_clean_log(ALLOWED);
     }
 }
 
