@@ -12,9 +12,9 @@ use signpost_testkit::group_broker::{GroupBroker, ROLE_TAKES};
 use signpost_testkit::wait::{PATIENCE, throughout, until, until_seen};
 
 use crate::support::cluster::{Cluster, Settings};
+use crate::support::group::NAME;
 use crate::support::proxy::Proxy;
 
-const NAME: &str = "broker-a";
 /// No test waits this long, so silence is not what elects.
 const LONG: Duration = Duration::from_secs(300);
 const SHORT: Duration = Duration::from_secs(3);

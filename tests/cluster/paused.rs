@@ -52,9 +52,8 @@ async fn a_leader_without_followers_expires_nobody_who_tries_to_renew() {
 #[tokio::test]
 async fn a_leader_that_stood_still_in_its_own_term_gives_every_broker_its_full_ttl() {
     let cluster = Cluster::start(Settings::ttl(TTL).allow_removals()).await;
-    let (leader, _) = cluster.leader().await;
+    let (leader, others) = cluster.roles().await;
     // Alone it is deposed by nobody.
-    let others = cluster.others(leader);
     for other in &others {
         cluster.command(leader, &format!("remove {other}")).await.unwrap();
     }

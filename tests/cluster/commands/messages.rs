@@ -83,9 +83,9 @@ async fn without_a_quorum_messages_are_shown_and_other_answers_say_how_to_read_a
     assert!(time.starts_with("20") && time.ends_with('Z'), "{shown:?}");
     assert!(rest.ends_with("  hello\n"), "{shown:?}");
 
-    let (leader, _) = cluster.leader().await;
-    for other in cluster.others(leader) {
-        cluster.kill(other);
+    let (leader, followers) = cluster.roles().await;
+    for follower in followers {
+        cluster.kill(follower);
     }
     let lonely = cluster.signpost("consume orders").await;
     assert_eq!((lonely.code, &lonely.stdout), (0, &shown.stdout), "{lonely:?}");

@@ -68,8 +68,7 @@ async fn no_start_waits_for_another_machine_and_a_restart_ends_when_the_replica_
     }
 
     cluster.kill(3);
-    let client = cluster.client();
-    until("a write", || client.put_kv("test", "missed", "yes", None)).await;
+    cluster.put("missed", "yes").await;
     let again = NotifySocket::launch(&cluster, 3, "again");
     assert_eq!(again.until_told(READY).await, "STATUS=ready");
     cluster.get(3, "/v1/kv/test/missed?consistency=local").await.ok();

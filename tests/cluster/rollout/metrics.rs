@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use signpost_remoting::body::heartbeat::{ConsumerData, Heartbeat};
-use signpost_remoting::{ExtFields, RemotingCommand, request};
+use signpost_remoting::{RemotingCommand, request};
+use signpost_testkit::requests::command;
 
 use super::read;
 use crate::support::calls::{ask, client, done, messages};
@@ -67,15 +68,15 @@ async fn served() -> String {
     let group = ConsumerData { group_name: "g".to_owned(), ..ConsumerData::default() };
     let heartbeat =
         Heartbeat { client_id: "c".to_owned(), consumer_data_set: vec![group], ..<_>::default() };
-    let offset = ExtFields::new().with("consumerGroup", "g").with("topic", "orders");
-    let offset = offset.with("queueId", 0).with("commitOffset", 0);
-    let dead_letter = ExtFields::new().with("group", "g").with("offset", 0).with("delayLevel", -1);
-    for command in [
+    let offset =
+        [("consumerGroup", "g"), ("topic", "orders"), ("queueId", "0"), ("commitOffset", "0")];
+    let dead_letter = [("group", "g"), ("offset", "0"), ("delayLevel", "-1")];
+    for asked in [
         RemotingCommand::request(request::HEART_BEAT).with_body(heartbeat.to_json()),
-        RemotingCommand::request(request::UPDATE_CONSUMER_OFFSET).with_ext(offset),
-        RemotingCommand::request(request::CONSUMER_SEND_MSG_BACK).with_ext(dead_letter),
+        command(request::UPDATE_CONSUMER_OFFSET, &offset),
+        command(request::CONSUMER_SEND_MSG_BACK, &dead_letter),
     ] {
-        until("the broker does it", || done(&client, broker, command.clone())).await;
+        until("the broker does it", || done(&client, broker, asked.clone())).await;
     }
     let scrape = async || Ok::<_, ()>(cluster.get(1, "/metrics").await.ok().text());
     let has_asked = |text: &String| text.contains("signpost_peer_round_trip_seconds{");
