@@ -58,8 +58,10 @@ pub(crate) struct Run {
     /// What the name cluster was told since then while something was broken. `mqadmin` goes past it, so
     /// what a broker has not heard of yet may come after what `mqadmin` has told it.
     unconfirmed: Vec<(Place, Event)>,
-    /// What was done since the last but one quiet moment, by topic.
-    history: [Vec<(&'static str, String)>; 2],
+    /// What was done since the last quiet moment, by topic.
+    history: Vec<(&'static str, String)>,
+    /// The same for the round before it.
+    earlier_history: Vec<(&'static str, String)>,
     tally: Tally,
 }
 
@@ -82,7 +84,8 @@ impl Run {
             term: 0,
             told_by_mqadmin: BTreeSet::new(),
             unconfirmed: Vec::new(),
-            history: [Vec::new(), Vec::new()],
+            history: Vec::new(),
+            earlier_history: Vec::new(),
             tally: Tally::default(),
         }
     }
@@ -157,7 +160,7 @@ impl Run {
         if is_suspect && self.cluster.leader().await.1 != self.term {
             self.is_calm = false;
             self.tally.count("unplanned elections".to_owned());
-            self.history[1].push(("", "an election that no step has caused".to_owned()));
+            self.history.push(("", "an election that no step has caused".to_owned()));
         }
     }
 
@@ -223,8 +226,7 @@ impl Run {
                 broker.suffer(trouble).await;
             }
         }
-        let text = format!("{}: {:?}", broker.name, broker.trouble);
-        self.history[1].push(("", text));
+        self.history.push(("", format!("{}: {:?}", broker.name, broker.trouble)));
     }
 
     /// One at a time, so that there is a quorum.
@@ -233,7 +235,7 @@ impl Run {
         if self.cluster.up() != self.cluster.ids() {
             return self.recover_replica().await;
         }
-        self.history[1].push(("", format!("replica {replica} is away, frozen: {is_frozen}")));
+        self.history.push(("", format!("replica {replica} is away, frozen: {is_frozen}")));
         self.tally.count("replicas away".to_owned());
         match is_frozen {
             true => self.cluster.pause(replica).await,
@@ -248,7 +250,7 @@ impl Run {
             Some(_) => self.cluster.resume(away),
             None => self.cluster.start_replica(away).await,
         }
-        self.history[1].push(("", "the replica is back".to_owned()));
+        self.history.push(("", "the replica is back".to_owned()));
     }
 
     /// Looks until replicas, brokers and the model agree.
@@ -279,9 +281,8 @@ impl Run {
         }
         self.model.accept(&view);
         self.tally.quiet_moment(&view, agreed_after);
-        let [earlier, since] = &mut self.history;
-        since.push(("", format!("a quiet moment after {} steps", self.tally.steps)));
-        *earlier = std::mem::take(since);
+        self.history.push(("", format!("a quiet moment after {} steps", self.tally.steps)));
+        self.earlier_history = std::mem::take(&mut self.history);
         (_, self.term) = self.cluster.leader().await;
         self.is_calm = true;
         self.told_by_mqadmin.clear();
@@ -302,7 +303,7 @@ impl Run {
         let name = &self.brokers[broker].name;
         let place = place(topic, name);
         let text = format!("message {number} to queue {queue} of {name}: {outcome:?}");
-        self.history[1].push((topic, text));
+        self.history.push((topic, text));
         self.tally.message(outcome);
         let is_kept = outcome.is_done() && is_in_touch;
         if !matches!(outcome, Outcome::Failed(_)) {
@@ -323,7 +324,7 @@ impl Run {
         told: &Told,
         mut sent: Option<(&str, Event)>,
     ) {
-        self.history[1].push((topic, format!("{by:?}: {change:?}: {told:?}")));
+        self.history.push((topic, format!("{by:?}: {change:?}: {told:?}")));
         self.tally.change(by, told);
         if by == Operator::Mqadmin {
             self.told_by_mqadmin.insert(topic);
@@ -378,7 +379,7 @@ impl Run {
     /// Ends the test with what is wrong, and what was done to the topics that it is about.
     fn fail(&self, faults: &[Fault]) -> ! {
         eprintln!("What was done since the last but one quiet moment:");
-        for (topic, line) in self.history.iter().flatten() {
+        for (topic, line) in self.earlier_history.iter().chain(&self.history) {
             if topic.is_empty() || faults.iter().any(|fault| fault.topic() == *topic) {
                 eprintln!("  {topic} {line}");
             }
