@@ -2,7 +2,7 @@
 
 use std::future::poll_fn;
 use std::io::{self, ErrorKind};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
@@ -97,12 +97,12 @@ impl Listener {
     }
 
     pub(crate) fn address(&self) -> SocketAddr {
-        address(self.nic.host, self.port)
+        self.nic.address(self.port)
     }
 }
 
 pub(super) fn address(host: HostId, port: u16) -> SocketAddr {
-    SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10, 0, 0, host as u8)), port)
+    SocketAddr::from(([10, 0, 0, host as u8], port))
 }
 
 /// One end of a connection.
