@@ -164,7 +164,7 @@ pub(crate) struct TopicFile {
     removal_lock: RwLock<()>,
     limit: usize,
     changes: mpsc::UnboundedSender<TopicChange>,
-    /// The topics whose last change the name cluster has not acknowledged, each with the table's counter after it.
+    /// The topics whose last change waits for the name cluster's acknowledgement, each with the table's counter after it.
     unacknowledged: Arc<Mutex<BTreeMap<String, i64>>>,
 }
 
@@ -241,7 +241,7 @@ impl TopicFile {
         self.file.between_changes(self.report(name)).await;
     }
 
-    /// Whether the name cluster has acknowledged all changes of this topic that anybody may have seen.
+    /// Whether no change of this topic waits for an acknowledgement. A change that is being written is finished first.
     pub(crate) async fn is_acknowledged(&self, name: &str) -> bool {
         self.file.between_changes(|_| !self.unacknowledged.lock().contains_key(name)).await
     }

@@ -169,7 +169,7 @@ impl Member {
         self.duties.spawn(panics.watch(service.clone().deliver_delayed(ended.clone())));
         self.duties.spawn(panics.watch(service.clone().follow_topic_changes(ended.clone())));
 
-        // The registration holds all changes so far.
+        // The registration holds all changes so far. Until it is acknowledged, sends trust no route.
         while changes.try_recv().is_ok() {}
         let table = service.topics.table();
         service.topics.acknowledge(table.data_version.counter);

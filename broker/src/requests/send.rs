@@ -116,7 +116,9 @@ impl Service {
         let answer = self.name_cluster.look_up(&header.topic).await;
         let may_create = is_retry(header) || self.config.auto_create_topics;
         let is_known = || self.topics.get(&header.topic).is_some();
-        if answer == RouteAnswer::Unknown && may_create && !is_retry(header) && !is_known() {
+        let is_stale = !is_answer_fresh && matches!(answer, RouteAnswer::OnThisBroker(_));
+        let is_in_doubt = is_stale || answer == RouteAnswer::Unknown;
+        if is_in_doubt && may_create && !is_retry(header) && !is_known() {
             return Err(not_confirmed(&header.topic));
         }
         let decide = |table: &TopicTable| {

@@ -163,16 +163,20 @@ async fn a_send_to_a_former_queue_does_not_undo_an_operator_s_change() {
 /// While the name cluster has not heard of a deletion, it answers with the topic.
 #[tokio::test]
 async fn a_send_does_not_bring_back_a_topic_that_an_operator_has_deleted() {
-    let stage = Stage::start(&["--auto-create-topics=false"]).await;
-    let operator = stage.client("c");
-    assert_eq!(operator.call(17, &topic_fields("T", "2", "6")).await.code, 0);
-    stage.producer().store("T", 1, &["x"]).await;
-    stage.names.asked.lock().is_read_only = true;
-    assert_eq!(operator.call(215, &[("topic", "T")]).await.code, 0);
-    assert_eq!(stage.producer().send("T", 1, "x").await.code, response::TOPIC_NOT_EXIST);
-    // The registration of the former process still has the topic.
-    let stage = stage.crash().await;
-    assert_eq!(stage.producer().send("T", 1, "x").await.code, response::TOPIC_NOT_EXIST);
+    for (creates, code) in
+        [(false, response::TOPIC_NOT_EXIST), (true, response::SERVICE_NOT_AVAILABLE)]
+    {
+        let stage = Stage::start(&[&format!("--auto-create-topics={creates}")]).await;
+        let operator = stage.client("c");
+        assert_eq!(operator.call(17, &topic_fields("T", "2", "6")).await.code, 0);
+        stage.producer().store("T", 1, &["x"]).await;
+        stage.names.asked.lock().is_read_only = true;
+        assert_eq!(operator.call(215, &[("topic", "T")]).await.code, 0);
+        assert_eq!(stage.producer().send("T", 1, "x").await.code, code);
+        // The registration of the former process still has the topic.
+        let stage = stage.crash().await;
+        assert_eq!(stage.producer().send("T", 1, "x").await.code, code);
+    }
 }
 
 #[tokio::test]
