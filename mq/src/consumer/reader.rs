@@ -268,19 +268,17 @@ async fn pull(
 }
 
 /// Waits while the buffer is full. An operator may reset the offset to skip a message that holds it up, and a broker
-/// tells that only to a pull. So this peeks at the queue's end from time to time.
+/// tells that only to a pull. So this pulls now and then at the queue's end, where nothing counts as consumed.
 async fn wait_for_room(held: &Arc<HeldQueue>) -> Result<(), Error> {
     let (before, began) = (held.progress(), Instant::now());
     while timeout(PEEK_EVERY, held.until(Awaited::Room)).await.is_err() {
-        let end = held.with(|state| state.end.unwrap_or(state.window.next()));
-        let end = held.peek(&held.calls()?, end).await?.offsets.max_offset;
-        held.with(|state| state.end = Some(end));
+        let calls = held.calls()?;
+        held.peek(&calls, calls.offset_of(StartFrom::Last).await?).await?;
         held.note(None);
-        if held.progress() != before {
-            break;
-        }
         if began.elapsed() >= STUCK_AFTER {
-            tracing::warn!(queue = %held.queue, offset = before, "no more is pulled until this message is finished");
+            if held.progress() == before {
+                tracing::warn!(queue = %held.queue, offset = before, "no more is pulled until this message is finished");
+            }
             break;
         }
     }
