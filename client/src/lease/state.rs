@@ -122,7 +122,7 @@ impl Lease {
     /// Unregisters, and stops. If a registration is in flight, its reply is waited for. The replies to other requests are
     /// ignored: the unregistration has a higher seq and undoes them.
     ///
-    /// A broker whose registration was refused has nothing to unregister.
+    /// A broker whose registrations were all refused has nothing to unregister.
     pub(crate) fn leave(&mut self) {
         if self.phase != Phase::Active {
             return;

@@ -45,7 +45,7 @@ pub(crate) enum ConnectionState {
     Open,
     /// No connection is open, and the broker itself closed all those of `epoch`, the last one that it renewed here.
     ClosedByBroker { epoch: Index },
-    /// No connection is open, and one of that epoch ended in a way that says nothing about the broker.
+    /// No connection is open, and one of `epoch` ended in a way that says nothing about the broker.
     ClosedOtherwise { epoch: Index },
 }
 
@@ -168,7 +168,7 @@ impl Evidence {
             let behind_ms =
                 of.probed.open_ms.zip(last).map(|(open, last)| open.saturating_sub(last));
             let is_stale = is_refused && behind_ms > Some(STALE_CONNECTION_AFTER_MS);
-            // The probe is the later question, so it may find a connection that is new.
+            // `open_ms` is read later than `state`, so it may show a new connection.
             (of.state == Some(ConnectionState::Open) || of.probed.open_ms.is_some()) && !is_stale
         })
     }

@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::slice;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -82,12 +81,13 @@ impl NameService {
     }
 
     fn conclude(&self, round: &Round, brokers: &[(BrokerKey, Index)], suspects: Vec<Suspect>) {
-        let now = Instant::now();
+        let (view, now) = (self.published.load(), Instant::now());
         let judge = |mut suspect: Suspect| {
             // It may have connected to this replica while the others were asked.
-            if self.connection_states(slice::from_ref(&suspect.key)) == [ConnectionState::Open] {
-                suspect.observation(round.leader).state = Some(ConnectionState::Open);
-            }
+            let live = LiveBroker::of(&view.tables, &suspect.key);
+            let open_ms = self.liveness.connections.lock().ages(&suspect.key, live, now).open_ms;
+            let here = &mut suspect.observation(round.leader).probed;
+            here.open_ms = open_ms.into_iter().chain(here.open_ms).min();
             if let Some(heard) = suspect.heard {
                 self.liveness.disconnected.lock().heard(&suspect.key, heard);
             }
@@ -214,7 +214,7 @@ impl NameService {
             .epoch;
         let deadline = Instant::now() + ANSWER_TIMEOUT;
         let members = self.log.status().members;
-        let keys = slice::from_ref(key);
+        let keys = std::slice::from_ref(key);
         let asked =
             members.iter().map(|member| self.ask_connection_states(member.id, keys, deadline));
         let answers = join_all(asked).await;

@@ -78,7 +78,7 @@ pub struct NameService {
     pub(crate) alarms: Arc<Alarms>,
     pub(crate) access: AccessControl,
     /// Registrations that begin and end in this replica's tables, with cause and index. A subscriber that falls too far
-    /// behind gets an error, and looks at the tables instead. So it does after `None`: a snapshot has replaced them.
+    /// behind gets an error, and looks at the tables instead. `None` means that a snapshot has replaced them.
     pub(crate) registrations: broadcast::Sender<Option<RegistrationChange>>,
     pub(crate) outgoing_limit: ConcurrencyLimit,
     pub(crate) outgoing_vital_limit: ConcurrencyLimit,
