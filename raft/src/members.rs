@@ -249,7 +249,7 @@ impl RunningReplica {
         let lock = lock.map_err(|_| MemberError::NoQuorum)?;
         loop {
             self.check_leads()?;
-            match self.read_index(deadline).await {
+            match self.read_index(deadline, None).await {
                 Ok(round) if round.leader == self.core.node_id() => break,
                 Err(ReadError::Stopped | ReadError::Removed) => return Err(MemberError::Stopped),
                 Ok(_) | Err(_) => pause(deadline).await?,

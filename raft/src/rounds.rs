@@ -46,13 +46,10 @@ const RETRY_PAUSE: Duration = Duration::from_millis(10);
 impl RunningReplica {
     /// Waits for a read-index round that begins after this call, and until this replica has applied the log up to the
     /// round's index. What the tables say then is linearizable. Any replica can do this.
-    pub fn read_index(&self, deadline: Instant) -> BoxFuture<'_, Result<Round, ReadError>> {
-        self.read_index_early(deadline, None)
-    }
-
-    /// Like [`RunningReplica::read_index`], but also returns when `early` has reached the round's index. The
+    ///
+    /// It also returns when `early` has reached the round's index. The
     /// application sets `early` to an entry's index if it can show that entry's result before it is fully applied.
-    pub fn read_index_early<'a>(
+    pub fn read_index<'a>(
         &'a self,
         deadline: Instant,
         early: Option<&'a watch::Sender<Index>>,

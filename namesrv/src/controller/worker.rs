@@ -110,7 +110,7 @@ impl NameService {
             let (mut last_inputs, mut calm_until, mut pause) = (None, Instant::now(), FIRST_PAUSE);
             while still_leads(&status.borrow()) {
                 let inputs =
-                    Some((self.reads.applied(), self.controller.heartbeats.lock().revision));
+                    Some((self.published.applied(), self.controller.heartbeats.lock().revision));
                 if inputs == last_inputs && Instant::now() < calm_until {
                     troubles.follow(self, &[]);
                 } else {

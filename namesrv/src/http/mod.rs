@@ -237,7 +237,7 @@ impl ApiState {
 
     /// What this replica knows at the moment.
     fn status_headers(&self) -> AnswerHeaders {
-        self.headers(self.service.reads().applied(), Consistency::Local)
+        self.headers(self.service.published.applied(), Consistency::Local)
     }
 
     fn headers(&self, index: Index, consistency: Consistency) -> AnswerHeaders {

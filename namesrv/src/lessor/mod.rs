@@ -195,7 +195,8 @@ impl Lessor {
         // tables, because they have reached the round's index.
         let view = self.published.load_for(&[], round.index);
         let Heartbeat { key, incarnation, epoch } = heartbeat;
-        let lease_ttl_ms = view.tables.admit_heartbeat(key, *incarnation, *epoch)?;
+        let lease_ttl_ms =
+            view.tables.registration_in_epoch(key, *incarnation, *epoch)?.lease_ttl_ms;
         if !state.leases.renew(key, *epoch, ttl_of(lease_ttl_ms), now) {
             return Ok(RenewalOutcome::Expiring(state.outcome_of(key, *epoch)));
         }

@@ -27,7 +27,8 @@ impl Lessor {
         }
         let Heartbeat { key, incarnation, epoch } = heartbeat;
         let acknowledge = |view: &View| {
-            let lease_ttl_ms = view.tables.admit_heartbeat(key, *incarnation, *epoch)?;
+            let lease_ttl_ms =
+                view.tables.registration_in_epoch(key, *incarnation, *epoch)?.lease_ttl_ms;
             Ok(Renewed { epoch: *epoch, lease_ttl_ms, index: view.applied })
         };
         let arrived = self.published.load();

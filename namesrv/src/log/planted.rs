@@ -31,5 +31,5 @@ pub(super) fn read_index<'a>(
         }
     }
     let early = if planted(Bug::ReadWithoutWaiting) { Some(&*EVERY_INDEX) } else { early };
-    replica.read_index_early(deadline, early)
+    replica.read_index(deadline, early)
 }

@@ -161,11 +161,6 @@ impl Reads {
         Ok(self.answer(topics, &view))
     }
 
-    /// The index that this replica has published.
-    pub(crate) fn applied(&self) -> Index {
-        self.published.applied()
-    }
-
     /// The published tables as they are, so they may be stale. Unlike [`Reads::view`], this also
     /// works on a replica that was removed or has no data yet.
     pub fn view_unchecked(&self) -> Arc<View> {
@@ -250,7 +245,9 @@ impl Reads {
             let _permit = self.index_waits.acquire()?;
             let reached = timeout_at(read.deadline, self.published.wait_for_index(min_index));
             if self.stop.run_until_cancelled(reached).await.ok_or(Unavailable::Stopping)?.is_err() {
-                return Err(Unavailable::Behind { applied: self.applied(), min_index }.into());
+                return Err(
+                    Unavailable::Behind { applied: self.published.applied(), min_index }.into()
+                );
             }
         }
         Ok(match topics {

@@ -237,23 +237,11 @@ impl RouteTables {
         Ok(true)
     }
 
-    /// Decides about a heartbeat, and returns the ttl of the lease in milliseconds. `incarnation` and `epoch` are what
-    /// the broker knows.
+    /// Returns the live registration that a heartbeat, a patch or an expiry means.
     ///
     /// # Errors
-    /// Fails if the broker is not registered, if a newer process has registered, or if `epoch` is not the current
-    /// epoch.
-    pub fn admit_heartbeat(
-        &self,
-        key: &BrokerKey,
-        incarnation: Option<u64>,
-        epoch: Index,
-    ) -> Result<u64, Refusal> {
-        Ok(self.registration_in_epoch(key, incarnation, epoch)?.lease_ttl_ms)
-    }
-
-    /// Returns the live registration if its epoch and any given incarnation match.
-    pub(super) fn registration_in_epoch(
+    /// The broker is not registered, a newer process has registered, or `epoch` is not the current epoch.
+    pub fn registration_in_epoch(
         &self,
         key: &BrokerKey,
         incarnation: Option<u64>,

@@ -110,7 +110,7 @@ fn only_what_differs_is_proposed_and_only_against_its_base() {
 fn a_heartbeat_renews_only_the_registration_it_means() {
     let mut log = Log::of(&with_claim(&broker("a", 0, &["T"]), 2, 1));
     let admit = |log: &Log, incarnation, epoch| {
-        log.tables.admit_heartbeat(&key("a", 0), incarnation, epoch)
+        Ok(log.tables.registration_in_epoch(&key("a", 0), incarnation, epoch)?.lease_ttl_ms)
     };
     let superseded = Refusal::Superseded { highest: claim(2, 1) };
     assert_eq!(admit(&log, Some(2), 1), Ok(120_000));

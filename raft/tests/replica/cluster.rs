@@ -97,7 +97,7 @@ impl Node {
 
     /// Waits until a linearizable read on this replica sees these words.
     pub(crate) async fn until_read(&self, wanted: &[&str]) {
-        let read = || async { self.replica.read_index(soon()).await.map(|_| self.values()) };
+        let read = || async { self.replica.read_index(soon(), None).await.map(|_| self.values()) };
         until_seen(&format!("it reads {wanted:?}"), read, |values| values == wanted).await;
     }
 
@@ -294,7 +294,7 @@ pub(crate) async fn leader<'a>(nodes: impl IntoIterator<Item = &'a Node>) -> &'a
         for node in &nodes {
             let status = node.replica.status();
             if status.leader == Some(status.node_id)
-                && node.replica.read_index(deadline).await.is_ok()
+                && node.replica.read_index(deadline, None).await.is_ok()
             {
                 return node;
             }

@@ -130,7 +130,7 @@ async fn a_follower_that_cannot_connect_to_the_leader_says_so_to_its_readers() {
     let follower = nodes.iter().find(|node| node.id() != lead).expect("a follower");
     cluster.networks[&follower.id()].set(&cluster.common.peers[&lead], Trouble::Refused);
     until("a read fails with the cause", || async {
-        let read = follower.replica.read_index(soon()).await;
+        let read = follower.replica.read_index(soon(), None).await;
         if read == Err(ReadError::LeaderUnreachable(lead)) { Ok(()) } else { Err(read) }
     })
     .await;

@@ -31,7 +31,7 @@ async fn the_leader_stays_and_reads_go_on_while_all_disks_write_a_large_entry() 
         until("all write it", || cluster.disks.values().all(SimulatedDisk::has_blocked)).await;
         // This is longer than any follower waits for a heartbeat.
         throughout(cluster.common.election_timeout_max * 3, || async {
-            let read = follower.replica.read_index(soon()).await;
+            let read = follower.replica.read_index(soon(), None).await;
             assert_eq!(read.map(|round| (round.leader, round.term)), Ok((lead.id(), term)));
             let is_named = nodes.iter().all(|node| node.replica.status().leader == Some(lead.id()));
             assert!(is_named || begun.elapsed() >= ENTRY_TIME, "a replica names no leader");
@@ -56,7 +56,7 @@ async fn a_read_at_the_leader_outlasts_a_round_that_fails_beside_a_large_entry()
             sleep(cluster.common.election_timeout_max + Duration::from_millis(100)).await;
             block_disks(&cluster, false);
         };
-        tokio::join!(lead.replica.read_index(soon()), opening).0
+        tokio::join!(lead.replica.read_index(soon(), None), opening).0
     };
     let large = lead.replica.propose("x".repeat(ENTRY_BYTES), soon());
     let (large, read) = tokio::join!(large, meanwhile);

@@ -93,7 +93,7 @@ async fn a_replica_whose_addition_is_not_committed_yet_does_not_say_that_it_was_
     cluster.stall_disks_except(&lead);
     let asking = async {
         new.until("it has the log", |status| status.includes(1) && status.leader.is_some()).await;
-        let read = new.replica.read_index(soon()).await;
+        let read = new.replica.read_index(soon(), None).await;
         (read.map(drop), new.replica.call(lead.id(), Vec::new(), soon()).await)
     };
     let (read, call) = tokio::select! {
@@ -172,7 +172,7 @@ async fn the_leader_itself_can_be_removed_and_nobody_gets_its_number() {
     lead.replica.remove(lead.id(), soon()).await.expect("remove");
     propose(&nodes, "after").await;
     lead.until("it knows", |status| status.removed && status.role == Role::Removed).await;
-    assert!(lead.replica.read_index(soon()).await.is_err());
+    assert!(lead.replica.read_index(soon(), None).await.is_err());
     let address = cluster.common.peers[&lead.id()].clone();
     let again = leader(&nodes).await.replica.add_learner(lead.id(), address, soon()).await;
     assert!(matches!(again, Err(MemberError::Refused(_))), "{again:?}");
@@ -212,7 +212,7 @@ async fn a_learner_that_has_not_seen_its_addition_learns_that_it_was_removed() {
         let disk = add_kill_and_remove(&cluster, lead, id, gets_log).await;
         let (back, _) = cluster.start_joining(id, disk).await;
         back.until("it knows", |status| status.role == Role::Removed).await;
-        assert_eq!(back.replica.read_index(soon()).await, Err(ReadError::Removed));
+        assert_eq!(back.replica.read_index(soon(), None).await, Err(ReadError::Removed));
     }
 }
 

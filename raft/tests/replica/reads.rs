@@ -19,7 +19,7 @@ async fn a_read_at_any_replica_sees_every_acknowledged_word() {
     for round in 0..100 {
         let index = propose(&nodes, &round.to_string()).await;
         for node in &nodes {
-            let read = node.replica.read_index(soon()).await.expect("a quorum");
+            let read = node.replica.read_index(soon(), None).await.expect("a quorum");
             assert!(read.index >= index, "round {round}: {read:?}");
             assert!(node.words().words.contains_key(&index), "round {round}: an old read");
         }
@@ -39,7 +39,7 @@ async fn a_leader_without_a_quorum_says_so_and_neither_reads_nor_writes() {
     let alone = lead.until("no quorum", |status| status.trouble.as_ref() == Some(&no_quorum)).await;
     assert_eq!(alone.leader, None, "{alone:?}");
     let deadline = Instant::now() + Duration::from_secs(1);
-    assert!(lead.replica.read_index(deadline).await.is_err());
+    assert!(lead.replica.read_index(deadline, None).await.is_err());
     let written = lead.replica.propose("lost".into(), deadline).await;
     assert!(written.is_err(), "{written:?}");
     assert_eq!(lead.values(), ["before"]);
@@ -77,7 +77,7 @@ async fn a_follower_reads_and_pings_although_its_calls_have_reached_the_limit_of
     };
     assert_eq!(refusal, CallError::NotSent("the other replica is overloaded".into()));
     drop(calls);
-    follower.read_index(soon()).await.expect("reads do not count among the calls");
+    follower.read_index(soon(), None).await.expect("reads do not count among the calls");
     let answers = || matches!(follower.round_trips().get(&lead.id()), Some(Some(_)));
     // By then the follower has pinged the overloaded leader.
     let pinged = Instant::now() + Duration::from_millis(1_500);

@@ -63,7 +63,7 @@ async fn open(dir: &Path) -> Result<(Replica<WordMachine>, Arc<Mutex<Words>>), S
     let replica = Replica::open(config, Arc::new(disk), network, Box::new(listener), machine);
     let replica = replica.await.map_err(|error| error.to_string())?;
     let deadline = Instant::now() + DEADLINE;
-    while replica.read_index(deadline).await.is_err() {
+    while replica.read_index(deadline, None).await.is_err() {
         if let Ok(why) = timeout(Duration::from_millis(2), replica.failed()).await {
             return Err(why.to_string());
         }

@@ -43,7 +43,7 @@ async fn next_event(request: &PageRequest, last: Option<Position>) -> Option<Pos
         if !(may_follow && login.as_ref().is_none_or(|login| console.logins.lasts(api, login))) {
             return None;
         }
-        let (index, status) = (service.reads().applied(), service.status());
+        let (index, status) = (service.published.applied(), service.status());
         let now = (index, status.term, status.leader);
         if last != Some(now) || begun.elapsed() >= QUIET_MAX {
             return Some(now);
