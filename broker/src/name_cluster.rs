@@ -19,7 +19,7 @@ use signpost_client::{Client, LeaseStatus, ReadMode};
 use signpost_remoting::body::QueueRef;
 use signpost_remoting::response;
 use tokio::sync::{Mutex as AsyncMutex, MutexGuard, watch};
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::refused::Refused;
 use crate::topics::{Topic, TopicFile, perm};
@@ -143,21 +143,17 @@ impl NameCluster {
         })
     }
 
-    /// Returns whether the name cluster has acknowledged this broker's registration and all its changes, including those of
-    /// this topic. It waits up to `LOOKUP_TIMEOUT` for that.
+    /// Returns whether the name cluster has acknowledged this broker's registration and its changes of this topic. It
+    /// waits up to `LOOKUP_TIMEOUT` for that. Until then a route may be that of an earlier process or master.
     pub(crate) async fn is_up_to_date(&self, topics: &TopicFile, topic: &str) -> bool {
-        let mut lease = self.lease.clone();
-        let acknowledged = async {
-            while lease.wait_for(|status| status.settled).await.is_ok() {
-                if topics.is_acknowledged(topic).await {
-                    return true;
-                }
-                // `report_topics` has not seen the change yet, or its acknowledgement.
-                sleep(LOOKUP_INTERVAL).await;
+        let until = Instant::now() + LOOKUP_TIMEOUT;
+        while self.epoch() == NOT_REGISTERED || !topics.is_acknowledged(topic).await {
+            if Instant::now() >= until {
+                return false;
             }
-            false
-        };
-        timeout(LOOKUP_TIMEOUT, acknowledged).await.unwrap_or(false)
+            sleep(LOOKUP_INTERVAL).await;
+        }
+        true
     }
 
     /// If this topic is in `unconfirmed`, waits until its route contains this broker.

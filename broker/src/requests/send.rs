@@ -103,16 +103,11 @@ impl Service {
     /// a newer state. If it has no such topic either, the topic is created, if that is allowed.
     ///
     /// The route may overwrite this broker's copy of the topic, or restore a topic that was deleted here. The broker
-    /// does either only if the name cluster had acknowledged all of the broker's own changes before the lookup.
+    /// does either only if the name cluster had acknowledged the broker's own changes of it before the lookup.
     /// Otherwise the answer could be stale and undo those changes.
     async fn find_topic(&self, header: &SendHeader) -> Result<Topic, Refused> {
         let known = self.topics.get(&header.topic);
-        // Until this broker has registered, the routes may have a topic that an earlier process or master has deleted.
-        let may_be_older = known.is_some()
-            || !self.name_cluster.holds_lease()
-            || !self.topics.is_acknowledged(&header.topic).await;
-        let is_answer_fresh =
-            !may_be_older || self.name_cluster.is_up_to_date(&self.topics, &header.topic).await;
+        let is_answer_fresh = self.name_cluster.is_up_to_date(&self.topics, &header.topic).await;
         let answer = self.name_cluster.look_up(&header.topic).await;
         let may_create = is_retry(header) || self.config.auto_create_topics;
         let is_known = || self.topics.get(&header.topic).is_some();
