@@ -245,9 +245,8 @@ impl Reads {
             let _permit = self.index_waits.acquire()?;
             let reached = timeout_at(read.deadline, self.published.wait_for_index(min_index));
             if self.stop.run_until_cancelled(reached).await.ok_or(Unavailable::Stopping)?.is_err() {
-                return Err(
-                    Unavailable::Behind { applied: self.published.applied(), min_index }.into()
-                );
+                let applied = self.published.applied();
+                return Err(Unavailable::Behind { applied, min_index }.into());
             }
         }
         Ok(match topics {
