@@ -177,9 +177,8 @@ fn read_span(segment: &Segment, span: &[Wanted]) -> io::Result<Vec<Option<Bytes>
     let read = Bytes::from(read);
     let records = span.iter().map(|one| {
         let at = usize::try_from(one.entry.physical_offset - start).unwrap_or_default();
-        let place = at..at + one.entry.bytes as usize;
-        read.get(place.clone())?;
-        Some(read.slice(place)).filter(|record| is_wanted(record, one))
+        let record = read.get(at..at + one.entry.bytes as usize)?;
+        is_wanted(record, one).then(|| read.slice_ref(record))
     });
     Ok(records.collect())
 }

@@ -262,8 +262,6 @@ impl Scan<'_> {
 
 /// Positions at which size and magic of a commit mark stand.
 fn mark_starts(bytes: &[u8]) -> impl Iterator<Item = usize> {
-    let mut head = [0; 8];
-    head[..4].copy_from_slice(&(MARK_BYTES as u32).to_be_bytes());
-    head[4..].copy_from_slice(&MAGIC_V1.to_be_bytes());
-    bytes.windows(8).enumerate().filter(move |(_, at)| *at == head).map(|(at, _)| at)
+    let head = [(MARK_BYTES as u32).to_be_bytes(), MAGIC_V1.to_be_bytes()];
+    bytes.windows(8).enumerate().filter(move |(_, at)| *at == head.as_flattened()).map(|(at, _)| at)
 }
