@@ -120,11 +120,8 @@ async fn fifty_kills_lose_nothing_and_leave_queues_as_a_rebuild_gives_them() {
     for kill in 0..KILLS {
         let (child, addr) = spawn(dir.path(), kill).await;
         let count = Arc::new(AtomicU64::new(0));
-        let mut senders = JoinSet::new();
-        for n in 0..SENDERS {
-            let name = format!("{kill}/{n}");
-            senders.spawn(sender(addr.clone(), name, count.clone()));
-        }
+        let start = |n| sender(addr.clone(), format!("{kill}/{n}"), count.clone());
+        let senders: JoinSet<_> = (0..SENDERS).map(start).collect();
         // At another point of the load each time.
         let goal = 5 + kill * 37 % 90;
         let deadline = Instant::now() + Duration::from_secs(30);

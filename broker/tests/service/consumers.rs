@@ -70,11 +70,10 @@ async fn offsets_are_kept_and_an_answered_one_survives_a_crash() {
     let consumer = stage.client("c");
     assert_eq!(consumer.progress("T", "1").await, "2");
     // One that nobody waits for is there after an orderly stop.
-    let mut oneway = command(15, &[&query[..], &[("commitOffset", "3")]].concat());
-    oneway.mark_oneway();
+    let commit = command(15, &[&query[..], &[("commitOffset", "3")]].concat());
     let connection = signpost_remoting::Client::new(Default::default());
     let address = stage.broker.addr().to_string();
-    connection.notify(&address, oneway, Duration::from_secs(5)).await.unwrap();
+    connection.notify(&address, commit, Duration::from_secs(5)).await.unwrap();
     soon("it has arrived", async || consumer.progress("T", "1").await == "3").await;
     let stage = stage.restart(&[]).await;
     assert_eq!(stage.client("c").progress("T", "1").await, "3");

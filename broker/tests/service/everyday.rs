@@ -48,7 +48,7 @@ async fn a_group_goes_on_from_where_it_is_set_whether_it_is_there_or_not() {
     assert_eq!(clone("nobody").await.code, response::QUERY_NOT_FOUND);
     assert_eq!(clone("g").await.code, 0);
     let theirs = [("consumerGroup", "h"), ("topic", "T"), ("queueId", "1")];
-    assert_eq!(consumer.call(14, &theirs).await.ext.get("offset"), Some("1"));
+    assert_eq!(consumer.offset(14, &theirs).await, "1");
 
     // A pull from the new offset is told too, unless it comes from a consumer that has nothing unfinished.
     let (mut pull, moved) = (consumer.pull_header("T", 1, 1), response::PULL_OFFSET_MOVED);

@@ -118,8 +118,8 @@ async fn a_pull_of_what_has_gone_is_told_where_to_go_on() {
     assert!(pulled.min > 0 && pulled.next == pulled.min && pulled.max == 40);
     let rest = consumer.pull("T", 0, pulled.next).await;
     assert_eq!((rest.code, rest.messages[0].queue_offset), (0, pulled.min));
-    let minimum = consumer.call(31, &[("topic", "T"), ("queueId", "0")]).await;
-    assert!(minimum.ext.get("offset").unwrap().parse::<i64>().unwrap() > 0);
+    let minimum = consumer.offset(31, &[("topic", "T"), ("queueId", "0")]).await;
+    assert!(minimum.parse::<i64>().unwrap() > 0);
 }
 
 #[tokio::test]

@@ -197,11 +197,10 @@ async fn messages_are_found_by_key_by_id_and_by_time() {
     }
 
     let queue = [("topic", "T"), ("queueId", "0")];
-    let offset = |answer: RemotingCommand| answer.ext.get("offset").unwrap().to_owned();
-    assert_eq!(offset(consumer.call(30, &queue).await), "5");
-    assert_eq!(offset(consumer.call(31, &queue).await), "0");
+    assert_eq!(consumer.offset(30, &queue).await, "5");
+    assert_eq!(consumer.offset(31, &queue).await, "0");
     let nowhere = [("topic", "Nowhere"), ("queueId", "0")];
-    assert_eq!(offset(consumer.call(30, &nowhere).await), "0");
+    assert_eq!(consumer.offset(30, &nowhere).await, "0");
     let stored = consumer.call(32, &queue).await;
     assert_eq!(stored.ext.get("timestamp"), Some(&*all[0].store_timestamp_ms.to_string()));
     // After all messages: what comes next, so that who begins "now" gets nothing old.
@@ -212,8 +211,8 @@ async fn messages_are_found_by_key_by_id_and_by_time() {
         ("9999999999999", "UPPER", "4"),
     ] {
         let at = [&queue[..], &[("timestamp", time), ("boundaryType", boundary)]].concat();
-        assert_eq!(offset(consumer.call(29, &at).await), expected, "{time} {boundary}");
+        assert_eq!(consumer.offset(29, &at).await, expected, "{time} {boundary}");
     }
     let at = [&queue[..], &[("timestamp", "9999999999999")]].concat();
-    assert_eq!(offset(consumer.call(29, &at).await), "5", "lower is what is meant");
+    assert_eq!(consumer.offset(29, &at).await, "5", "lower is what is meant");
 }

@@ -92,11 +92,9 @@ async fn retention_waits_for_messages_that_became_due_while_the_broker_was_stopp
     let options = ["--delay-levels=1ms", "--retention=2ms", "--pending-max=80KiB"];
     let stage = stage.restart(&options).await;
     let (operator, queue) = (stage.client("o"), [("topic", "T"), ("queueId", "0")]);
-    let offset =
-        async |code| operator.call(code, &queue).await.ext.get("offset").unwrap().to_owned();
     soon("all are delivered, and then the first ones are removed", async || {
         operator.call(329, &[]).await;
-        offset(30).await == "100" && offset(31).await != "0"
+        operator.offset(30, &queue).await == "100" && operator.offset(31, &queue).await != "0"
     })
     .await;
 }

@@ -150,7 +150,12 @@ impl Peer {
     /// How far the group is in a queue.
     pub async fn progress(&self, topic: &str, queue_id: &str) -> String {
         let fields = [("consumerGroup", &*self.group), ("topic", topic), ("queueId", queue_id)];
-        self.call(14, &fields).await.ext.get("offset").unwrap().to_owned()
+        self.offset(14, &fields).await
+    }
+
+    /// Asks, and returns the offset that the answer must name.
+    pub async fn offset(&self, code: i32, fields: &[(&str, &str)]) -> String {
+        self.call(code, fields).await.ext.get("offset").unwrap().to_owned()
     }
 
     /// Subscribes to these topics by these expressions.

@@ -50,7 +50,7 @@ async fn a_read_keeps_to_its_limits_and_says_where_to_go_on() {
     assert_eq!(max, 10);
 
     let read = |from, limits| {
-        let batch = reader.read("Topic0", 0, from, limits, &|_| true).unwrap();
+        let batch = read_queue(&reader, from, limits);
         (batch.status, batch.records.len(), batch.next_offset)
     };
     assert_eq!(read(2, Limits { messages: 3, ..ALL }), (Status::Found, 3, 5));

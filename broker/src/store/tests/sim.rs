@@ -183,14 +183,11 @@ impl Disk for SimDisk {
 
     fn remove(&self, directory: &str, start: u64) -> io::Result<()> {
         let (mut state, name) = (self.state(), name(directory, start));
-        if !state.names.contains_key(&name) {
-            return Ok(());
-        }
+        let Some(&inode) = state.names.get(&name) else { return Ok(()) };
         state.step()?;
-        if let Some(inode) = state.names.remove(&name) {
-            state.being_removed.insert(name.clone(), inode);
-            state.room_bytes = state.room_bytes.map(|room| room + state.inodes[inode].cached.len());
-        }
+        state.names.remove(&name);
+        state.being_removed.insert(name.clone(), inode);
+        state.room_bytes = state.room_bytes.map(|room| room + state.inodes[inode].cached.len());
         state.step()?;
         state.being_removed.remove(&name);
         Ok(())
