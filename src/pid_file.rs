@@ -73,8 +73,7 @@ mod tests {
         let path = dir.path().join("pid");
         stop_holder(&path, Duration::ZERO).await.expect("there is none");
         let taken = take(&path).expect("free");
-        let own = i32::try_from(std::process::id()).ok().and_then(Pid::from_raw);
-        assert_eq!(holder(&path).expect("read"), own);
+        assert_eq!(holder(&path).expect("read"), Some(rustix::process::getpid()));
         let said = take(&path).expect_err("taken").to_string();
         assert!(said.contains("still running"), "{said}");
         drop(taken);

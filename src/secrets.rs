@@ -5,7 +5,7 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
-use ring::rand::{SecureRandom as _, SystemRandom};
+use ring::rand::{Random, SystemRandom, generate};
 
 /// The key with which replicas encrypt the signing keys of others. `signpost certs` puts this file beside a replica's
 /// certificate, where `signpost namesrv` looks for it.
@@ -22,10 +22,8 @@ pub(crate) enum Readers {
 
 /// Random bytes that nobody can guess.
 pub(crate) fn random_bytes() -> io::Result<[u8; SECRET_BYTES]> {
-    let mut bytes = [0; SECRET_BYTES];
-    let filled = SystemRandom::new().fill(&mut bytes);
-    filled.map_err(|_| io::Error::other("the system gives no random numbers"))?;
-    Ok(bytes)
+    let bytes = generate(&SystemRandom::new()).map(Random::expose);
+    bytes.map_err(|_| io::Error::other("the system gives no random numbers"))
 }
 
 /// Writes a new file. One that is there already stays as it is.

@@ -124,14 +124,13 @@ mod tests {
             missing_members: problem(3, "timed out"),
             misjudging_members: problem(2, "no key"),
         });
-        for part in [
+        let parts = [
             "anonymous",
             "2 min 5 s ago",
             "4.51 s ago",
             "replica 3 did not send its list: timed out",
             "replica 2 cannot judge every call: no key",
-        ] {
-            assert!(shown.contains(part), "{part}: {shown}");
-        }
+        ];
+        signpost_testkit::assert_contains(&shown, &parts);
     }
 }

@@ -20,6 +20,7 @@ use clap::Args;
 use signpost_local::cluster::leader_of;
 use signpost_local::plan::replica_name;
 use signpost_local::process::describe_exit;
+use signpost_namesrv::http::ADMIN_TOKEN_FILE;
 use signpost_options::parse_duration;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
@@ -188,7 +189,7 @@ fn introduction(cluster: &DevCluster, now: &Picture) -> String {
     }
     let leader = now.leader.map(|(_, id)| id);
     let leads = leader.map_or("nobody leads yet".to_owned(), |id| format!("replica {id} leads"));
-    let token = cluster.local.data_dir(REPLICAS[0]).join("admin-token");
+    let token = cluster.local.data_dir(REPLICAS[0]).join(ADMIN_TOKEN_FILE);
     let (ttl, token) = (exact_duration(plan.lease_ttl), token.display());
     let mut text = format!("{table}\n{leads}; brokers' leases last {ttl}; admin token: {token}\n");
     for (name, group) in &now.groups {

@@ -313,7 +313,7 @@ impl Job {
             });
         } else {
             let sent = self.producer.send(&messages[0]).await?;
-            self.tally.lock().sent(std::slice::from_ref(&sent), begun.elapsed());
+            self.tally.lock().sent(&[sent], begun.elapsed());
         }
         Ok(())
     }

@@ -38,7 +38,7 @@ fn namesrv(cli: Cli) -> crate::serve::namesrv::NamesrvArgs {
 /// The line must be refused with all of these words. Returns what was said.
 fn refused(text: &str, line: &str, expected: &[&str]) -> String {
     let said = with_file(text, line).expect_err(text).to_string();
-    assert!(expected.iter().all(|words| said.contains(words)), "{expected:?}: {said}");
+    signpost_testkit::assert_contains(&said, expected);
     said
 }
 
