@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::{BufMut as _, Bytes, BytesMut};
 use h2::client::SendRequest;
 use hyper::{HeaderMap, Method, StatusCode};
+use itertools::Itertools as _;
 use serde_json::json;
 use signpost_local::cluster::START_TIMEOUT;
 use signpost_local::http::{self, Request};
@@ -40,8 +41,7 @@ impl Etcd {
         for n in 1..=3 {
             places.push((n, ports.take()?, ports.take()?));
         }
-        let initial = places.iter().map(|(n, _, peer)| format!("n{n}=http://{peer}"));
-        let initial = initial.collect::<Vec<_>>().join(",");
+        let initial = places.iter().map(|(n, _, peer)| format!("n{n}=http://{peer}")).join(",");
         let mut members = Vec::new();
         for (n, client, peer) in places {
             let (client_url, peer_url) = (format!("http://{client}"), format!("http://{peer}"));

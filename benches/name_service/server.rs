@@ -160,13 +160,12 @@ async fn serve_echo(listen: SocketAddr, request_bytes: usize, answer: Vec<u8>) -
     loop {
         let (stream, _) = listener.accept().await?;
         stream.set_nodelay(true)?;
-        let answer = answer.clone();
         // A caller that goes away ends its echo, and nothing else.
-        tokio::spawn(async move { reply(stream, request_bytes, &answer).await.ok() });
+        tokio::spawn(reply(stream, request_bytes, answer.clone()));
     }
 }
 
-async fn reply(mut stream: TcpStream, request_bytes: usize, answer: &[u8]) -> std::io::Result<()> {
+async fn reply(mut stream: TcpStream, request_bytes: usize, answer: Vec<u8>) -> Result<()> {
     let mut read = vec![0; READ_BYTES];
     let mut pending_bytes = 0;
     let mut answers = Vec::new();
@@ -179,7 +178,7 @@ async fn reply(mut stream: TcpStream, request_bytes: usize, answer: &[u8]) -> st
         pending_bytes %= request_bytes;
         let wanted = count * answer.len();
         while answers.len() < wanted {
-            answers.extend_from_slice(answer);
+            answers.extend_from_slice(&answer);
         }
         stream.write_all(&answers[..wanted]).await?;
     }

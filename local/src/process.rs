@@ -146,12 +146,12 @@ impl Process {
     #[must_use]
     pub fn is_stopped(&self) -> bool {
         let Ok(tasks) = fs::read_dir(format!("/proc/{}/task", self.pid)) else { return true };
-        let states = tasks.filter_map(|task| {
+        let mut states = tasks.filter_map(|task| {
             let stat = fs::read_to_string(task.ok()?.path().join("stat")).ok()?;
             // The name in parentheses may contain anything.
             stat.rsplit_once(')')?.1.trim_start().chars().next()
         });
-        states.into_iter().all(|state| matches!(state, 'T' | 't' | 'Z' | 'X'))
+        states.all(|state| matches!(state, 'T' | 't' | 'Z' | 'X'))
     }
 
     /// Sends SIGTERM, which begins a graceful stop.
