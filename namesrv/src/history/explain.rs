@@ -167,17 +167,16 @@ fn of_queues(
 
 /// Why brokers that had the topic do not have it now, back to its last deletion.
 fn of_former_brokers(tables: &RouteTables, topic: &str) -> Vec<Finding> {
-    let row = tables.topic(topic);
     let (mut findings, mut explained) = (Vec::new(), BTreeSet::new());
     for event in newest_first(tables) {
         let is_named = event.names(topic) || tables.removed_at(topic) == Some(event.index);
         if is_named && event.summary.action == Action::TopicDeleted {
-            if row.is_none() && findings.is_empty() {
+            if tables.topic(topic).is_none() && findings.is_empty() {
                 findings.push(finding("deleted", None, "it was deleted".into(), Some(event)));
             }
             break;
         }
-        let is_former = |broker: &&str| row.is_none_or(|row| row.queue(broker).is_none());
+        let is_former = |broker: &&str| tables.queue(topic, broker).is_none();
         let Some(broker) = event.broker().filter(is_former) else { continue };
         // An event that does not name all its topics may be the cause. Then no older one can be called that.
         let is_latest = (is_named || event.is_cut()) && explained.insert(broker);
@@ -207,7 +206,7 @@ fn of_former_brokers(tables: &RouteTables, topic: &str) -> Vec<Finding> {
 /// Broker names that are missing in the route although slaves list the topic: only masters bring queues.
 fn of_lone_slaves(tables: &RouteTables, topic: &str) -> Vec<Finding> {
     let is_missing = |broker: &&str| {
-        tables.topic(topic).is_none_or(|row| row.queue(broker).is_none())
+        tables.queue(topic, broker).is_none()
             && tables.broker(broker).is_some_and(|row| !row.addresses.contains_key(&0))
     };
     let listing = tables.registrations().filter(|live| live.content.get(topic).is_some());

@@ -105,8 +105,8 @@ impl RouteTables {
         let live = self.registration(&register.key).map(|live| &**live);
         let highest = self.highest_claim(&register.key);
         let claim = register.claim.unwrap_or_else(|| implied_claim(register, live, highest));
-        if let Some(highest) = highest.filter(|highest| claim.incarnation < highest.incarnation) {
-            return Admission::Refused(Refusal::Superseded { highest });
+        if let Err(refusal) = self.refuse_superseded(&register.key, Some(claim.incarnation)) {
+            return Admission::Refused(refusal);
         }
         match (live, highest) {
             (Some(live), _) if live.claim.incarnation == claim.incarnation => {
@@ -137,10 +137,8 @@ impl RouteTables {
         }
         let current = self.filter_servers(&register.key);
         let filter_servers = register.filter_servers.as_deref().unwrap_or(current);
-        let has_its_queues = |topic: &str| {
-            let row = self.topic(topic).and_then(|row| row.queue(&register.key.name));
-            row.is_some_and(|row| row.registered)
-        };
+        let has_its_queues =
+            |topic: &str| self.queue(topic, &register.key.name).is_some_and(|row| row.registered);
         let difference =
             Difference::of_register(live, register, filter_servers, has_its_queues, pace).await;
         if claim.seq == live.claim.seq {

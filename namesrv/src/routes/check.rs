@@ -6,7 +6,6 @@ use std::collections::BTreeSet;
 use imbl::OrdMap;
 
 use super::access::access_rows;
-use super::command::BrokerKey;
 use super::row::{Name, Row};
 use super::tables::{NameIndex, RouteTables};
 use crate::access::{ACCESS_VERSION, AccessTable};
@@ -77,9 +76,8 @@ impl RouteTables {
                 return Err(format!("broker name {name} has no address"));
             }
             for (id, slot) in &row.addresses {
-                let mut owners = self.registrations_of(name);
-                let is_owner = |key: &BrokerKey| key.id == *id && *key.cluster == *slot.cluster;
-                if !owners.any(|live| is_owner(&live.key) && live.address == slot.address) {
+                let mut owners = self.registrations_in(&slot.cluster, name);
+                if !owners.any(|live| live.key.id == *id && live.address == slot.address) {
                     return Err(format!("nobody lives at {} of {name} {id}", slot.address));
                 }
             }

@@ -52,7 +52,7 @@ impl RouteTables {
         let conf = self.kv(ORDER_TOPIC_CONFIG, topic).filter(|_| with_order_conf);
         let parts = conf.into_iter().flat_map(|row| row.value.split(';'));
         let mut ordered = parts.filter_map(|part| part.split_once(':'));
-        let mapping = self.topic(topic).and_then(|row| row.queue(broker)?.mapping.as_ref());
+        let mapping = self.queue(topic, broker).and_then(|row| row.mapping.as_ref());
         ordered.any(|(name, queues)| name == broker && queues != "0")
             || mapping.is_some_and(|mapping| !mapping.curr_id_map.is_empty())
     }

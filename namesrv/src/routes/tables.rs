@@ -20,7 +20,7 @@ use super::events::Summary;
 use super::group::Group;
 use super::history::History;
 use super::removed::{DELETIONS_MAX, FENCES_MAX, Removed};
-use super::row::{BrokerRow, Drain, Fence, KvRow, Name, Registration, Row, TopicRow};
+use super::row::{BrokerRow, Drain, Fence, KvRow, Name, QueueRow, Registration, Row, TopicRow};
 use crate::access::AccessTable;
 
 /// RocketMQ's route tables and KV configuration at one log index.
@@ -168,6 +168,11 @@ impl RouteTables {
     /// A topic's row.
     pub fn topic(&self, topic: &str) -> Option<&Arc<TopicRow>> {
         self.topics.get(topic)
+    }
+
+    /// A topic's queues on this broker name.
+    pub(crate) fn queue(&self, topic: &str, broker: &str) -> Option<&QueueRow> {
+        self.topic(topic)?.queue(broker)
     }
 
     /// All topics, sorted.

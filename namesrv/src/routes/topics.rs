@@ -43,7 +43,7 @@ impl RouteTables {
         for (broker, queues) in brokers {
             pace.row().await;
             let broker = self.name(&broker);
-            let before = self.topic(&topic).and_then(|row| row.queue(&broker));
+            let before = self.queue(&topic, &broker);
             let registered = before.is_some_and(|row| row.registered);
             let mapping = before.and_then(|row| row.mapping.clone());
             let row = QueueRow { queues, registered, mapping };
@@ -136,8 +136,7 @@ impl RouteTables {
             return self.take_queue(index, topic, broker);
         }
         let writable = change == BrokerQueuesChange::Writable;
-        let Some(row) = self.topic(topic).and_then(|row| row.queue(broker)) else { return false };
-        let mut row = row.clone();
+        let Some(mut row) = self.queue(topic, broker).cloned() else { return false };
         row.queues.perm = if writable { READ_WRITE } else { row.queues.perm & !WRITE };
         self.put_queue(index, topic, broker, row)
     }
