@@ -54,7 +54,7 @@ impl RouteTables {
         // A route's `modified` must also grow when its order configuration is deleted. Then no row is left that could
         // hold the index, so the topic holds it.
         if namespace == ORDER_TOPIC_CONFIG {
-            self.stamp_order_conf(index, key);
+            self.update_topic(key, |row| row.order_conf_modified = index);
         }
         RouteOutcome::Written { changed: 1 }
     }

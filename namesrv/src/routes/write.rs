@@ -155,7 +155,7 @@ impl RouteTables {
 impl RouteTables {
     /// Removes a topic that a broker no longer has. Queues that an operator has made stay.
     pub(super) fn unregister_queue(&mut self, index: Index, topic: &Name, broker: &Name) {
-        let row = self.topic(topic).and_then(|row| row.queue(broker));
+        let row = self.queue(topic, broker);
         if row.is_some_and(|row| row.registered) && self.take_queue(index, topic, broker) {
             self.update_index(broker, |names| names.topics.remove(topic));
         }
@@ -190,7 +190,7 @@ impl RouteTables {
             }
         };
         self.add_share(queue_share(topic, broker, &row));
-        self.update_topic(index, topic, visible, |queues| match place {
+        self.update_queues(index, topic, visible, |queues| match place {
             Ok(place) => queues[place].1 = row,
             Err(place) => {
                 // Without this the capacity would double, and most topics get no further broker.
@@ -224,7 +224,7 @@ impl RouteTables {
         if is_last {
             self.remove_topic(index, topic);
         } else {
-            self.update_topic(index, topic, true, |queues| drop(queues.remove(place)));
+            self.update_queues(index, topic, true, |queues| drop(queues.remove(place)));
         }
         true
     }
@@ -248,7 +248,7 @@ impl RouteTables {
             self.remove_topic(index, topic);
         } else if !gone.is_empty() {
             // All are removed at once. One by one, each would move all rows behind it.
-            self.update_topic(index, topic, true, |queues| queues.retain(|queue| !is_gone(queue)));
+            self.update_queues(index, topic, true, |queues| queues.retain(|queue| !is_gone(queue)));
         }
         for (broker, share) in &gone {
             pace.row().await;
@@ -272,33 +272,28 @@ impl RouteTables {
         self.changes.add_topic(topic);
     }
 
-    /// Notes that a topic's order configuration has changed, if the topic exists.
-    pub(super) fn stamp_order_conf(&mut self, index: Index, topic: &str) {
+    /// Changes a topic's row, if the topic exists. The caller updates the digest for the queues that it changes.
+    pub(super) fn update_topic(&mut self, topic: &str, update: impl FnOnce(&mut TopicRow)) {
         let Some(row) = self.topics.get_mut(topic) else { return };
-        let row = Arc::make_mut(row);
         let before = topic_share(topic, row);
-        row.order_conf_modified = index;
+        update(Arc::make_mut(row));
         let after = topic_share(topic, row);
         self.remove_share(before);
         self.add_share(after);
     }
 
-    fn update_topic(
+    fn update_queues(
         &mut self,
         index: Index,
         topic: &Name,
         visible: bool,
         update: impl FnOnce(&mut Vec<(Name, QueueRow)>),
     ) {
-        let Some(row) = self.topics.get_mut(topic) else { return };
-        let row = Arc::make_mut(row);
-        update(&mut row.queues);
+        self.update_topic(topic, |row| {
+            update(&mut row.queues);
+            row.modified = if visible { index } else { row.modified };
+        });
         if visible {
-            let before = topic_share(topic, row);
-            row.modified = index;
-            let after = topic_share(topic, row);
-            self.remove_share(before);
-            self.add_share(after);
             self.note_topic(topic.clone());
         }
     }
