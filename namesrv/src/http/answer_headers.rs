@@ -124,11 +124,7 @@ impl LastHeaders {
             self.cluster = freshness.cluster;
         }
         if self.consistency != Some(*consistency) {
-            let name = match consistency {
-                Consistency::Linearizable => "linearizable",
-                Consistency::Local => "local",
-            };
-            set(&mut self.headers, &CONSISTENCY, Some(HeaderValue::from_static(name)));
+            self.headers.insert(&CONSISTENCY, HeaderValue::from_static(consistency.into()));
             self.consistency = Some(*consistency);
         }
     }

@@ -33,7 +33,7 @@ pub(super) async fn register(mut request: CallerRequest<BrokerPath>) -> HttpResu
     // The host is recorded first, because a replica may connect to the broker as soon as the broker is registered.
     api.service.record_broker_host(&key, request.connection.host());
     let registering = async {
-        let register = register_of(key, body, takeover, &api.config)?;
+        let register = register_of(key, body, takeover, &api.service.config)?;
         api.service.report_callable(&register, due).await;
         caller.register(register, due).await
     };
@@ -49,7 +49,8 @@ pub(super) async fn patch(mut request: CallerRequest<BrokerPath>) -> HttpResult 
     let key = broker_key(&request.path)?;
     let (body, share, due) = request.large_json().await?;
     let (api, caller) = (&request.api, &request.sender);
-    let patching = async { caller.patch(patch_of(key, body, &api.config.limits)?, due).await };
+    let patching =
+        async { caller.patch(patch_of(key, body, &api.service.config.limits)?, due).await };
     let patched = poll_blocking_if(share.is_large(), patching).await?;
     let body = types::Patched { epoch: patched.epoch, index: patched.index };
     Ok(api.answer(patched.index, body))

@@ -115,7 +115,7 @@ pub(super) async fn release(mut request: CallerRequest<String>) -> HttpResult {
 /// `GET /v1/backup`: all tables at one index, as a file.
 /// Each section is encoded when the connection has room for it, and other tasks run in between.
 pub(super) async fn backup(request: ApiRequest) -> HttpResult {
-    let cluster_name = request.api.config.cluster_name.clone();
+    let cluster_name = request.api.service.config.cluster_name.clone();
     let (view, answer) = request.view().await?;
     let origin = Origin {
         cluster: answer.freshness.cluster.unwrap_or_default(),

@@ -201,7 +201,7 @@ fn check_head<B>(api: &ApiState, request: &Request<B>, begun: Instant) -> HttpRe
             return Err(ServiceError::OtherHistory { cluster }.into());
         }
     }
-    let timings = &api.config.timings;
+    let timings = &api.service.config.timings;
     let asked = single_header(request.headers(), DEADLINE_MS)?;
     let asked = asked.map(|text| number(headers::DEADLINE_MS, text)).transpose()?;
     require(asked != Some(0), headers::DEADLINE_MS, "at least 1")?;
@@ -227,6 +227,7 @@ fn is_percent_encoded(text: &str) -> bool {
 mod tests {
     use axum::http::header;
     use http_body_util::BodyExt as _;
+    use itertools::iproduct;
 
     use super::*;
     use crate::access::AccessMode;
@@ -315,24 +316,21 @@ mod tests {
     /// Sends every request both ways. Returns the statuses of those that took the shortcut.
     async fn compare_all(http: &HttpApi) -> Vec<u16> {
         let mut statuses = Vec::new();
-        for method in METHODS {
-            for uri in PATHS.iter().flat_map(|path| QUERIES.map(|query| format!("{path}{query}"))) {
-                for given in HEADERS {
-                    let request = || {
-                        let mut request = Request::builder().method(method).uri(&uri);
-                        if let Some((name, value)) = given {
-                            request = request.header(name, value);
-                        }
-                        request.body(Body::empty()).expect("a well-formed request")
-                    };
-                    let direct = seen(http.call(request()).await).await;
-                    if plain_topic(&request()).is_some() {
-                        statuses.push(direct.0);
-                    }
-                    let Ok(routed) = http.router.clone().oneshot(request()).await;
-                    assert_eq!(direct, seen(routed).await, "{method} {uri} {given:?}");
+        for (method, path, query, given) in iproduct!(METHODS, PATHS, QUERIES, HEADERS) {
+            let uri = format!("{path}{query}");
+            let request = || {
+                let mut request = Request::builder().method(method).uri(&uri);
+                if let Some((name, value)) = given {
+                    request = request.header(name, value);
                 }
+                request.body(Body::empty()).expect("a well-formed request")
+            };
+            let direct = seen(http.call(request()).await).await;
+            if plain_topic(&request()).is_some() {
+                statuses.push(direct.0);
             }
+            let Ok(routed) = http.router.clone().oneshot(request()).await;
+            assert_eq!(direct, seen(routed).await, "{method} {uri} {given:?}");
         }
         statuses
     }

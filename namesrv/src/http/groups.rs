@@ -133,7 +133,7 @@ pub(super) async fn progress(mut request: MemberRequest) -> HttpResult {
     let (types::MemberProgress { log, known }, _) = request.json().await?;
     names::address("log.address", &log.address)?;
     let service = &request.api.service;
-    service.reads().with_local_view(|_| ())?;
+    service.rounds.may_answer()?;
     let wait = WAIT_MAX.min(hear(&request, &key, log) / 5);
     let roles = service.changed_roles(&key.name, known.as_ref(), wait).await;
     Ok(request.api.status_answer(roles))

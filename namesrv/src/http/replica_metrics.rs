@@ -85,7 +85,7 @@ impl ReplicaMetrics {
         let cached = reads.answer_cache_bytes() as u64;
         out.gauges([
             ("applied_index", "Log index that readers see here", view.applied),
-            ("topics", "Topics in the tables", tables.topics().count() as u64),
+            ("topics", "Topics in the tables", tables.topics_len() as u64),
             ("registrations", "Live registrations in the tables", registrations),
             ("fences", "Removed identities remembered", tables.fences_len() as u64),
             ("drains", "Broker names that are drained", tables.drains().count() as u64),

@@ -116,14 +116,15 @@ impl<P, S> ApiRequest<P, S> {
 
     /// Reads a JSON body of the usual size. Also returns when the answer is due.
     pub(super) async fn json<T: DeserializeOwned>(&mut self) -> HttpResult<(T, Instant)> {
-        let (value, _) = self.body(self.api.config.limits.body_bytes)?.json(explain::<T>).await?;
+        let (value, _) =
+            self.body(self.api.service.config.limits.body_bytes)?.json(explain::<T>).await?;
         Ok((value, self.due()))
     }
 
     /// Like [`Self::json`], but for a body that may hold a secret: if the body is invalid, the error quotes nothing of
     /// it.
     pub(super) async fn secret_json<T: DeserializeOwned>(&mut self) -> HttpResult<(T, Instant)> {
-        let (value, _) = self.body(self.api.config.limits.body_bytes)?.json(locate).await?;
+        let (value, _) = self.body(self.api.service.config.limits.body_bytes)?.json(locate).await?;
         Ok((value, self.due()))
     }
 
@@ -132,14 +133,14 @@ impl<P, S> ApiRequest<P, S> {
     pub(super) async fn large_json<T: DeserializeOwned>(
         &mut self,
     ) -> HttpResult<(T, BudgetShare, Instant)> {
-        let body = self.body(self.api.config.limits.registration_bytes)?;
+        let body = self.body(self.api.service.config.limits.registration_bytes)?;
         let (value, share) = body.json(explain::<T>).await?;
         Ok((value, share, self.due()))
     }
 
     /// Reads the body of a call that takes none. Returns when the answer is due.
     pub(super) async fn no_body(&mut self) -> HttpResult<Instant> {
-        self.body(self.api.config.limits.body_bytes)?.nothing().await?;
+        self.body(self.api.service.config.limits.body_bytes)?.nothing().await?;
         Ok(self.due())
     }
 
@@ -158,7 +159,7 @@ impl<P, S> ApiRequest<P, S> {
     fn due(&self) -> Instant {
         match self.deadline.asked {
             Some(_) => self.deadline.at,
-            None => Instant::now() + self.api.config.timings.call_timeout,
+            None => self.api.service.deadline(),
         }
     }
 
@@ -185,11 +186,9 @@ impl<P, S> ApiRequest<P, S> {
 
 /// `consistency=linearizable|local&min_index=N`. Without `consistency` a read is linearizable.
 pub(super) fn read_options(query: &Query<'_>, deadline: &Deadline) -> Checked<ReadOptions> {
-    let consistency = match query.text("consistency") {
-        None | Some("linearizable") => Consistency::Linearizable,
-        Some("local") => Consistency::Local,
-        Some(_) => return Err(ServiceError::invalid("consistency", "linearizable or local")),
-    };
+    let consistency = query.text("consistency").map_or(Ok(Consistency::Linearizable), str::parse);
+    let consistency =
+        consistency.map_err(|_| ServiceError::invalid("consistency", "linearizable or local"))?;
     Ok(ReadOptions { consistency, min_index: query.number("min_index")?, deadline: deadline.at })
 }
 
@@ -283,7 +282,7 @@ pub(super) fn identity(
 /// This replica's operator, or the credential that has this token.
 pub(super) fn holder_of_token(api: &ApiState, token: &str) -> Option<Identity> {
     match api.token.equals(token) {
-        true => Some(Identity::Operator { replica: api.config.node_id }),
+        true => Some(Identity::Operator { replica: api.service.config.node_id }),
         false => api.service.access.holder_of_token(token),
     }
 }

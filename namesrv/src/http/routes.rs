@@ -27,7 +27,7 @@ pub(super) async fn many(request: ApiRequest) -> HttpResult {
     let (api, (), deadline, query) = request.into_read();
     let known = &["topics", "consistency", "min_index", "index", "wait"];
     let query = Query::parse(query.as_deref(), known)?;
-    let topics = topics_of(&query, api.config.limits.topics_per_read)?;
+    let topics = topics_of(&query, api.service.config.limits.topics_per_read)?;
     let (answers, headers) = api.routes(&deadline, &query, &topics).await?;
     Ok(headers.encoded_json(joined(&topics, &answers.routes)))
 }
@@ -77,7 +77,8 @@ impl ApiState {
     /// When a call with the parameter `wait=30s` stops waiting. Without that parameter it does not wait.
     pub(super) fn wait_until(&self, wait: Option<&str>, deadline: &Deadline) -> Checked<Instant> {
         let Some(wait) = wait else { return Ok(deadline.begun) };
-        let wait_ms = names::duration_ms("wait", wait, milliseconds(self.config.timings.wait_max))?;
+        let wait_ms =
+            names::duration_ms("wait", wait, milliseconds(self.service.config.timings.wait_max))?;
         let wait = Duration::from_millis(wait_ms);
         Ok(deadline.begun + deadline.asked.unwrap_or(wait).min(wait))
     }

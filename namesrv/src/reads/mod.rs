@@ -39,8 +39,9 @@ use crate::machine::{PublishedTables, View};
 use crate::routes::Changes;
 use crate::routes::command::Topic;
 
-/// How fresh the tables must be for a read.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// How fresh the tables must be for a read. The HTTP API uses the names of these variants.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, strum::EnumString, strum::IntoStaticStr)]
+#[strum(serialize_all = "lowercase")]
 pub(crate) enum Consistency {
     /// The tables contain every write that was acknowledged before the call arrived. A read-index round confirms that.
     Linearizable,

@@ -156,8 +156,7 @@ impl NameService {
         &self.reads
     }
 
-    /// The deadline of a test's call.
-    #[cfg(test)]
+    /// The deadline of a call that begins now and names none.
     pub(crate) fn deadline(&self) -> tokio::time::Instant {
         tokio::time::Instant::now() + self.config.timings.call_timeout
     }
