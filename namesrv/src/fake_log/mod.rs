@@ -272,7 +272,7 @@ impl FakeLog {
         }
         let status = self.status.borrow();
         let leader = status.leader.ok_or(ReadError::NoLeader)?;
-        let index = self.state.lock().last_index;
+        let index = self.last_index();
         Ok(Round { index, term: status.term, leader, started, ended: Instant::now() })
     }
 

@@ -31,7 +31,7 @@ use tokio::time::{Instant, timeout_at};
 use self::leases::{RoundEffect, ttl_of};
 use self::state::{LessorState, PendingExpiry};
 use crate::alarms::{Alarms, MASS_EXPIRY};
-use crate::answers::{Heartbeat, Renewed, StockRenewal, StockRenewalAnswer};
+use crate::answers::{Heartbeat, Renewed, StockRenewal, StockRenewalAnswer, milliseconds};
 use crate::background_tasks::BackgroundTasks;
 use crate::config::{NodeConfig, Timings};
 use crate::errors::{ServiceError, Unavailable};
@@ -299,8 +299,7 @@ impl Lessor {
     /// How many milliseconds are left of the leases of these brokers. Only the leader knows that.
     pub(crate) fn left_ms(&self, keys: &[BrokerKey]) -> Vec<Option<u64>> {
         let (state, now) = (self.state.lock(), Instant::now());
-        let left = |key| u64::try_from(state.leases.left(key, now)?.as_millis()).ok();
-        keys.iter().map(left).collect()
+        keys.iter().map(|key| state.leases.left(key, now).map(milliseconds)).collect()
     }
 
     /// The number of leases, and whether the brake holds.

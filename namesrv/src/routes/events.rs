@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use itertools::{Itertools as _, join};
 use serde::{Deserialize, Serialize};
 use signpost_api::PENDING_TOPICS;
 use signpost_raft::machine::NodeId;
@@ -112,8 +113,8 @@ impl Summary {
                     format!("{broker}: {read} read, {write} write, perm {}", queues.perm)
                 });
                 let more = brokers.len().saturating_sub(BROKERS_LISTED);
-                let listed = listed.chain((more > 0).then(|| format!("{more} more brokers")));
-                summary(Action::TopicPut, topic, listed.collect::<Vec<_>>().join("; "))
+                let mut listed = listed.chain((more > 0).then(|| format!("{more} more brokers")));
+                summary(Action::TopicPut, topic, listed.join("; "))
             }
             RouteCommand::DeleteTopic { topic, cluster } => {
                 let detail = cluster.as_ref().map(|cluster| format!("in {cluster}"));
@@ -172,8 +173,8 @@ impl Summary {
     /// The members of the name cluster are these now.
     pub(super) fn of_members(voters: &[NodeId], learners: &[NodeId]) -> Self {
         let detail = match learners {
-            [] => format!("voters {}", list(voters)),
-            _ => format!("voters {}; learners {}", list(voters), list(learners)),
+            [] => format!("voters {}", join(voters, ", ")),
+            _ => format!("voters {}; learners {}", join(voters, ", "), join(learners, ", ")),
         };
         summary(Action::MembersChanged, "", detail)
     }
@@ -191,10 +192,10 @@ impl Summary {
             GroupChange::Adopt { master_epoch } => {
                 format!("its brokers know master epoch {master_epoch} from elsewhere")
             }
-            GroupChange::SetInSync { members, .. } => format!("in sync: {}", list(members)),
+            GroupChange::SetInSync { members, .. } => format!("in sync: {}", join(members, ", ")),
             GroupChange::Prefer(Some(id)) => format!("member {id} is preferred"),
             GroupChange::Prefer(None) => "no member is preferred".to_owned(),
-            GroupChange::Forget(Some(ids)) => format!("forgotten: {}", list(ids)),
+            GroupChange::Forget(Some(ids)) => format!("forgotten: {}", join(ids, ", ")),
             GroupChange::Forget(None) => "the group is forgotten".to_owned(),
             GroupChange::RecordLogs { .. } => return None,
         };
@@ -215,17 +216,13 @@ impl Summary {
                 let mode = mode.map(|mode| format!("mode {mode}"));
                 let switch = |is_on: bool| if is_on { "on" } else { "off" };
                 let reads = anonymous_reads.map(|on| format!("anonymous reads {}", switch(on)));
-                ("", mode.into_iter().chain(reads).collect::<Vec<_>>().join(", "))
+                ("", mode.into_iter().chain(reads).join(", "))
             }
             AccessChange::SetBrokersKey(Some(_)) => ("", "key for calls to brokers set".into()),
             AccessChange::SetBrokersKey(None) => ("", "key for calls to brokers removed".into()),
         };
         summary(Action::AccessChanged, subject, detail)
     }
-}
-
-fn list<'i>(ids: impl IntoIterator<Item = &'i u64>) -> String {
-    ids.into_iter().map(u64::to_string).collect::<Vec<_>>().join(", ")
 }
 
 fn role(key: &BrokerKey) -> String {

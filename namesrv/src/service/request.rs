@@ -123,18 +123,12 @@ pub(crate) struct RenewalWithIdentity {
 macro_rules! answers {
     ($($variant:ident($type:ty),)*) => {
         /// The answer to a [`Request`]. Sent between replicas: variants are only ever appended.
-        #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+        #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, derive_more::From)]
         pub(crate) enum Answer {
             $($variant($type),)*
         }
 
         $(
-            impl From<$type> for Answer {
-                fn from(value: $type) -> Self {
-                    Self::$variant(value)
-                }
-            }
-
             impl TryFrom<Answer> for $type {
                 type Error = Answer;
 
