@@ -21,11 +21,11 @@ pub fn request(
     let values = [&VALUES[..], values, &[&*long]].concat();
     let mut request = RemotingCommand::request(codes[random.below(codes.len())]);
     for field in fields {
-        if random.below(2) == 0 {
+        if random.one_in(2) {
             request.ext.insert(*field, values[random.below(values.len())]);
         }
     }
-    request.header = if random.below(2) == 0 { HeaderKind::Json } else { HeaderKind::Binary };
+    request.header = if random.one_in(2) { HeaderKind::Json } else { HeaderKind::Binary };
     request.version = [0, 36, 317, 409, 479, i32::from(i16::MAX)][random.below(6)];
     let body = match random.below(6 + bodies.len()) {
         0 | 1 => Vec::new(),

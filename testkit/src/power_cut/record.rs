@@ -112,8 +112,5 @@ fn call(name: &str, arguments: &str) -> Call {
 /// The bytes of `"\x61\x62"`.
 fn bytes(text: &str) -> Vec<u8> {
     let text = text.split('"').nth(1).unwrap_or_else(|| panic!("no string: {text:.80}"));
-    let hex = |digits: &str| {
-        u8::from_str_radix(digits, 16).unwrap_or_else(|_| panic!("no hex: {digits:.80}"))
-    };
-    text.split("\\x").skip(1).map(hex).collect()
+    hex::decode(text.replace("\\x", "")).unwrap_or_else(|_| panic!("no hex: {text:.80}"))
 }

@@ -175,7 +175,7 @@ impl Replay {
     /// Writes the data directory as a power cut leaves it.
     pub(super) fn write_image(&self, image: &Path, random: &mut Random) {
         fs::create_dir_all(image).expect("made");
-        let names = if random.below(2) == 0 { &self.names } else { &self.durable_names };
+        let names = if random.one_in(2) { &self.names } else { &self.durable_names };
         let kind = random.below(4);
         for (path, inode) in names {
             let inode = &self.inodes[*inode];
@@ -183,7 +183,7 @@ impl Replay {
             for (_, _, change) in &inode.pending {
                 match kind {
                     0 => {}
-                    1 if random.below(2) == 0 => {}
+                    1 if random.one_in(2) => {}
                     2 => apply_torn(&mut content, change, random),
                     _ => apply(&mut content, change),
                 }
@@ -210,7 +210,7 @@ fn apply(content: &mut Vec<u8>, change: &Change) {
 fn apply_torn(content: &mut Vec<u8>, change: &Change, random: &mut Random) {
     let Change::Write { offset, bytes } = change else { return apply(content, change) };
     for (number, sector) in bytes.chunks(SECTOR_BYTES).enumerate() {
-        if random.below(2) == 0 {
+        if random.one_in(2) {
             let offset = offset + number * SECTOR_BYTES;
             apply(content, &Change::Write { offset, bytes: sector.to_vec() });
         }
