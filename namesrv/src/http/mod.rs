@@ -64,7 +64,6 @@ pub use self::server::{ServeLimits, nodelay, serve};
 pub use self::token::{ADMIN_TOKEN_FILE, AdminToken, admin_token};
 use crate::answers::Written;
 use crate::concurrency_limit::ConcurrencyLimit;
-use crate::config::NodeConfig;
 use crate::reads::Consistency;
 use crate::service::NameService;
 
@@ -178,7 +177,6 @@ pub fn router_with_storage(
     storage: impl Fn() -> Option<Storage> + Send + Sync + 'static,
 ) -> HttpApi {
     let storage = Box::new(storage);
-    let config = service.config.clone();
     let endpoints = endpoint_table();
     let mut paths: Vec<_> = endpoints.iter().map(|call| call.path).collect();
     paths.dedup();
@@ -186,10 +184,11 @@ pub fn router_with_storage(
     let for_anyone = endpoints.iter().filter(|call| call.role == CallRole::Anyone);
     let for_anyone = for_anyone.map(|call| call.path).collect();
     let metrics = Metrics::new(paths, ReplicaMetrics { service: Arc::clone(&service), storage });
-    let bodies = body::budget(config.limits.registration_bytes.saturating_mul(LARGE_BODIES));
+    let bodies =
+        body::budget(service.config.limits.registration_bytes.saturating_mul(LARGE_BODIES));
     // A replica knows no leader when it starts.
     let leaderless = Mutex::new(Some(Instant::now()));
-    let api = ApiState { service, config, token, metrics, bodies, leaderless, for_anyone };
+    let api = ApiState { service, token, metrics, bodies, leaderless, for_anyone };
     let api = Arc::new(api);
     let mut router = console::router();
     for Endpoint { path, handler, .. } in endpoints {
@@ -206,7 +205,6 @@ pub fn router_with_storage(
 /// What the handlers share.
 struct ApiState {
     service: Arc<NameService>,
-    config: NodeConfig,
     token: AdminToken,
     metrics: Metrics,
     bodies: ConcurrencyLimit,

@@ -35,7 +35,7 @@ pub(super) fn check_host(request: &PageRequest) -> PageResult<()> {
     let members = request.api.service.status().members;
     let addresses =
         members.iter().flat_map(|member| [&member.http, &member.peer, &member.remoting]);
-    let named = request.api.config.remoting.console_hosts.iter().cloned();
+    let named = request.api.service.config.remoting.console_hosts.iter().cloned();
     let mut known = addresses.filter_map(|address| host_of(address)).chain(named);
     let is_address = host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok();
     if is_address || host == "localhost" || known.any(|name| name.eq_ignore_ascii_case(&host)) {

@@ -80,7 +80,7 @@ fn top(request: &PageRequest, current: Option<Section>) -> Markup {
         header.top {
             a.brand href="/" {
                 img src=(ICON) alt="" width="22" height="22";
-                "Signpost" span.dim { "replica " (request.api.config.node_id) }
+                "Signpost" span.dim { "replica " (request.api.service.config.node_id) }
             }
             nav aria-label="Pages" {
                 @for (section, name) in Section::NAVIGATION {

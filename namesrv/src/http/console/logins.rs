@@ -125,12 +125,12 @@ fn replace_login(request: &PageRequest, value: Option<&str>, next: &str) -> Resp
 /// The name has the replica's number, because replicas on one host share their cookies. Browsers let nobody set a
 /// cookie with the prefix `__Host-` in plain text or from another host.
 fn cookie_name(api: &ApiState, is_over_tls: bool) -> String {
-    format!("{}signpost-{}", if is_over_tls { "__Host-" } else { "" }, api.config.node_id)
+    format!("{}signpost-{}", if is_over_tls { "__Host-" } else { "" }, api.service.config.node_id)
 }
 
 /// The form. `problem` says why the last attempt has failed.
 pub(super) fn form(request: &PageRequest, problem: Option<&str>) -> Page {
-    let replica = request.api.config.node_id;
+    let replica = request.api.service.config.node_id;
     let body = html! {
         h1 { "Log in" }
         @if let Some(problem) = problem { p.note.bad role="alert" { (problem) } }

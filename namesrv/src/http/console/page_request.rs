@@ -98,7 +98,7 @@ impl PageRequest {
 
     /// When a call is due that begins now.
     pub(super) fn due(&self) -> Instant {
-        Instant::now() + self.api.config.timings.call_timeout
+        Instant::now() + self.api.service.config.timings.call_timeout
     }
 
     /// The tables with all that was acknowledged. Without a quorum they are this replica's, and come with a warning.

@@ -90,7 +90,9 @@ impl ConsoleAction {
         match self {
             Self::PutTopic => plans::put_topic(fields, tables),
             Self::DeleteTopic => plans::delete_topic(fields, tables),
-            Self::Drain => plans::drain(fields, tables, request.api.config.order_message_enable),
+            Self::Drain => {
+                plans::drain(fields, tables, request.api.service.config.order_message_enable)
+            }
             Self::EndDrain => plans::end_drain(fields, tables),
             Self::ReleaseAlarm => plans::release(fields, &caller.alarms(request.due()).await?),
             Self::Transfer => plans::transfer(fields, &request.api.service.status()),

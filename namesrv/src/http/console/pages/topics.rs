@@ -65,7 +65,7 @@ pub(super) async fn one(request: &PageRequest) -> PageResult {
     let topic = request.fields.text("topic");
     names::registered("topic", topic)?;
     let (view, warning) = request.tables().await?;
-    let route = view.tables.route(topic, request.api.config.order_message_enable);
+    let route = view.tables.route(topic, request.api.service.config.order_message_enable);
     let queues = route.as_ref().map(|route| queues(request, route)).transpose()?;
     let of_topic = |path| url(path, &[("topic", topic)]);
     let body = html! {
