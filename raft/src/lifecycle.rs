@@ -71,7 +71,7 @@ async fn get_data(core: &Core) -> Result<(), String> {
                     core.status.send_modify(|status| status.waiting_for = Some(why));
                 }
             }
-            // Meanwhile a cluster has added this replica. That counts more than these answers, which are older.
+            // Meanwhile a cluster has added this replica. So these answers are out of date.
             _ if joined_other_cluster(core) => {}
             BootstrapStep::Refuse(why) => return Err(why),
             BootstrapStep::NumberTaken(taken) => {

@@ -104,7 +104,7 @@ impl RunningReplica {
             }
             self.check_moved(member, &peer, &info).await?;
             self.core.dialer.addresses.set_found(id, &address);
-            // Its address for other replicas may be the same as before, so all three are named.
+            // The peer address may be unchanged, so all three addresses are logged.
             let all =
                 |at: &Peer| format!("peer {}, http {}, remoting {}", at.peer, at.http, at.remoting);
             let (former, now) = (all(&peer_of(member)), all(&peer));

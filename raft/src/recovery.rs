@@ -49,7 +49,7 @@ pub struct StoppedReplica {
     pub last_index: Index,
     /// The term of that entry. Of two logs, the one with the higher term is later; then the higher index counts.
     pub last_term: u64,
-    /// The members of its last committed membership, and of those after it.
+    /// The members of its last committed membership, and of the last membership in its log.
     pub members: Vec<Member>,
 }
 

@@ -99,7 +99,7 @@ pub(crate) fn moved_to(status: &Status, config: &Config) -> Option<String> {
     (!is_known && !status.removed).then(|| address.clone())
 }
 
-/// Whether an address leads to another host on each machine.
+/// Whether the host is localhost, a loopback address or a wildcard address.
 fn is_local(address: &str) -> bool {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     let ip = host.trim_matches(['[', ']']).parse::<IpAddr>();

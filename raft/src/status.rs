@@ -87,7 +87,7 @@ impl StatusUpdater {
         core.status.borrow().clone()
     }
 
-    /// Whether the leader that openraft names has shown lately that it leads. It may be dead for a long time: a
+    /// Whether the leader that openraft names has shown lately that it leads. It may have died long ago: a
     /// restarted follower names the leader of its vote, a follower without a quorum names the leader that it had, and
     /// a leader that has lost its quorum goes on naming itself. A leader gives its followers the time to sync a large entry.
     fn leader_is_alive(&mut self, core: &Core) -> bool {

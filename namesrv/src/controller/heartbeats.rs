@@ -31,7 +31,7 @@ pub(crate) struct Beat {
     pub(crate) timeout: Duration,
     /// `None` means that it has only just started, and has not said yet.
     pub(crate) progress: Option<Progress>,
-    /// Of equal candidates the one with the lowest is elected.
+    /// Among otherwise equal candidates, the lowest value wins.
     pub(crate) priority: i32,
     /// Whether replicas may dial its address (`liveness/address.rs`).
     pub(crate) is_callable: bool,
@@ -112,7 +112,7 @@ struct Entry {
     /// The connection of the last heartbeat, and since when it brings them. The end of an earlier one means nothing.
     connection: Option<(u64, Duration)>,
     unregistered_at: Option<Duration>,
-    /// The index of the tables by which that connection may speak for this broker.
+    /// The log index at which that connection last passed the access check for this broker.
     allowed_at: Option<Index>,
     before_start: Option<Progress>,
 }
@@ -133,7 +133,7 @@ impl Entry {
         self.unregistered_at.is_some_and(|at| now < at + STOPPING_FOR)
     }
 
-    /// Whether a heartbeat comes in time, has the time-out and the master epoch of the previous one, and is not the first
+    /// Whether a heartbeat comes in time, has the time-out and the log epoch of the previous one, and is not the first
     /// that reports messages, or the first since the broker ceased to count as stopping.
     fn expects(&self, timeout: Duration, progress: Option<Progress>, now: Duration) -> bool {
         let stage = |log: Option<Progress>| Some((log?.epoch, log?.max_offset > 0));

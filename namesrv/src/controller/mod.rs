@@ -69,7 +69,7 @@ pub(crate) struct Controller {
     news: Notify,
     role_waiters: RoleWaiters,
     client: Client,
-    /// Warns once of brokers that come before the upgrade is finished.
+    /// Warns once if a broker calls the controller before the upgrade is finished.
     too_early: Once,
     /// Elections that this replica has held.
     pub(crate) elections: AtomicU64,

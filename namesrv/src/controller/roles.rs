@@ -16,7 +16,7 @@ use crate::routes::command::BrokerName;
 use crate::routes::group::Group;
 use crate::service::NameService;
 
-/// The pause between two looks at the tables, and what each group that is waited for adds to it.
+/// The pause between two checks of the tables, and the extra pause for each watched group.
 const PAUSE: Duration = Duration::from_millis(2);
 const PAUSE_PER_GROUP: Duration = Duration::from_micros(50);
 const LOOK_AT_LEAST_EVERY: Duration = Duration::from_secs(1);
@@ -53,7 +53,7 @@ fn roles_in(tables: &RouteTables, name: &str) -> GroupRoles {
 }
 
 impl NameService {
-    /// The roles of a group by this replica's tables, as soon as they are not the `known` ones, or after `wait`.
+    /// The roles of a group by this replica's tables, as soon as they are not the `known` ones, after `wait`, or at a stop.
     pub(crate) async fn changed_roles(
         &self,
         name: &str,

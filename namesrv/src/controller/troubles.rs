@@ -15,12 +15,12 @@ use crate::service::NameService;
 
 /// A group that begins, or a master that restarts, raises no alarm.
 const WITHOUT_MASTER_FOR: Duration = Duration::from_secs(5);
-/// Nor does a slave that catches up after an election.
+/// A slave has this long to catch up before the alarm is raised.
 const ONE_COPY_FOR: Duration = Duration::from_secs(60);
 /// Topics are explained without a leader, too, so its answer is not awaited for long.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// By the kind of their alarm.
+/// The groups in trouble, by kind of alarm.
 #[derive(Debug, Default)]
 pub(super) struct Troubles(BTreeMap<&'static str, Trouble>);
 

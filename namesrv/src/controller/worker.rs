@@ -56,7 +56,7 @@ impl NameService {
                 let Some(change) = evidence.next_record(&group, false) else { return };
                 let (caller, cluster) = (self.own_caller("controller"), group.cluster.clone());
                 let command = RouteCommand::ChangeGroup { cluster, name, change };
-                // The next round makes up for a record that fails.
+                // If this write fails, the next round records the logs.
                 self.proposals.write(&caller, command, None, Instant::now() + DEADLINE).await.ok();
             };
             stream::iter(states).for_each_concurrent(GROUPS_AT_ONCE, record).await;

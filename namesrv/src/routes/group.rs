@@ -54,7 +54,7 @@ pub struct Group {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupMember {
     pub address: String,
-    /// By which a repeated claim of the id is recognized. Empty: the broker has brought its id along.
+    /// Identifies a repeated claim of the id. It is empty if the broker already had an id when it joined.
     pub check_code: String,
 }
 

@@ -23,7 +23,7 @@ use crate::routes::command::{BrokerName, QueueConfig, RouteCommand, Topic};
 use crate::service::request::Request;
 use crate::service::{AdmittedCaller, NameService};
 
-/// The pause between two looks whether an embedded broker has done what it has asked for.
+/// The pause between two checks of whether an embedded broker has deleted the topic.
 const ASK_INTERVAL: Duration = Duration::from_millis(50);
 
 type Reaches = BTreeMap<BrokerName, Reach>;

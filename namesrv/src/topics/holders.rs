@@ -18,7 +18,7 @@ use crate::service::NameService;
 
 /// How long another replica has to say whether it may dial a broker.
 const PATIENCE: Duration = Duration::from_millis(300);
-/// How many brokers are remembered that are not registered and may have had a deleted topic.
+/// The largest number of absent brokers for which a deletion is kept pending.
 const AWAY_MAX: usize = 256;
 
 /// How a broker can be told of a change.
@@ -62,7 +62,7 @@ pub(crate) fn routed_brokers(
         .partition(|name| tables.live_master(name).is_some_and(|master| keeps(master)))
 }
 
-/// Names of masters that were registered once and are not now, the latest first.
+/// The names of the last [`AWAY_MAX`] masters that have left and not returned.
 pub(super) fn away(tables: &RouteTables) -> BTreeSet<BrokerName> {
     let gone = tables.gone_masters().filter(|name| tables.live_master(name).is_none());
     gone.take(AWAY_MAX).cloned().collect()

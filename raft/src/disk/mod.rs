@@ -93,7 +93,7 @@ pub trait Disk: Send + Sync + 'static {
     /// When the disk fails, and when the mark is too large.
     fn put_mark(&self, mark: &[u8]) -> io::Result<()>;
 
-    /// Makes the mark durable that was put last before this call.
+    /// Makes the most recently written mark durable.
     fn sync_mark(&self) -> DiskFuture<()>;
 
     /// Bytes in use on the disk, for metrics and bounds.

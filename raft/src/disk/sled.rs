@@ -237,7 +237,7 @@ impl SledDiskRows {
             rows.flushed.notify_all();
         };
         let thread = std::thread::Builder::new().name("sled-flush".to_owned()).spawn(flush)?;
-        // The flush before has ended, or this one would not have begun.
+        // The previous flush has ended, so this join returns at once.
         self.flushing.lock().replace(thread).map(JoinHandle::join);
         Ok(())
     }

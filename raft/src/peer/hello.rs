@@ -20,7 +20,7 @@ pub(crate) enum Purpose {
     Snapshot,
     /// Read indices and the application's calls.
     Call,
-    /// A question who listens. Every replica that names the right cluster may ask it. If it names `to_disk`, it also
+    /// Asks which replica listens. Every replica that names the right cluster may ask it. If it names `to_disk`, it also
     /// asks whether its sender was removed.
     Probe,
 }

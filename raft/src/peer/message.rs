@@ -83,9 +83,9 @@ pub(crate) enum PeerResponse {
     Overloaded,
     /// This replica cannot answer, because openraft has stopped or its disk has failed. A `Call` was not executed.
     Failed(String),
-    /// To `LeaderGone`: this replica finds the same. `last` is the last entry of its log.
+    /// To `LeaderGone`: this replica agrees. `last` is the last entry of its log.
     LeaderGone { last: Option<LogId> },
-    /// To `LeaderGone`: this replica does not find the same.
+    /// To `LeaderGone`: this replica cannot confirm that the leader is gone.
     LeaderNotGone,
 }
 

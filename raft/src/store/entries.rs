@@ -151,7 +151,7 @@ impl<'a> Entries<'a> {
             let first = number_at(&key).ok_or_else(|| misplaced(&key))?;
             match key.len() {
                 8 => self.read_run(first, &key, &value)?,
-                // Below the log's first entry it is what a removal has left over.
+                // A part before the first entry is left over from an unfinished purge.
                 12 if first < self.first => {}
                 12 => self.orphans.push(key),
                 _ => return Err(misplaced(&key)),

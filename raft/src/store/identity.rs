@@ -26,7 +26,7 @@ pub(crate) struct Identity {
     pub(crate) held_at: Option<Index>,
     /// Whether it was removed from its cluster. It can never come back.
     pub(crate) removed: bool,
-    /// The highest replica number in any membership seen here. New replicas get higher numbers.
+    /// The highest replica number in any committed membership seen here. New replicas get higher numbers.
     pub(crate) highest_node_id: NodeId,
 }
 

@@ -111,7 +111,7 @@ pub(crate) struct SnapshotData {
 }
 
 impl SnapshotData {
-    /// What it consists of.
+    /// The snapshot's size and digests.
     pub(crate) fn header(&self) -> SnapshotHeader {
         self.header
     }

@@ -122,7 +122,7 @@ const LARGEST_AT_ONCE: u32 = 4;
 /// requests. This many bytes take about a millisecond.
 const SMALL_BYTES: usize = 256 * 1024;
 
-/// A registration's deadline is extended by one second for each time that this fits into its size. A stock broker waits
+/// A registration's deadline is extended by one second per this many bytes of its size. A stock broker waits
 /// 24 s for its answer.
 const BYTES_PER_SECOND: usize = 4 * 1024 * 1024;
 

@@ -213,7 +213,7 @@ fn clear_leftovers(dir: &Path, wait: Duration) -> io::Result<bool> {
     Ok(true)
 }
 
-/// Takes the lock that sled will take, if it can be had.
+/// Tries to take sled's file lock, without waiting.
 fn lock(data: &File) -> io::Result<bool> {
     match flock(data, FlockOperation::NonBlockingLockExclusive) {
         Ok(()) => Ok(true),

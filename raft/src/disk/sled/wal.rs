@@ -75,7 +75,7 @@ impl Wal {
         for (file, name) in files.iter().zip(FILES) {
             let bytes = file.metadata()?.len();
             if bytes > FILE_BYTES_MAX {
-                return Err(invalid_data(format!("{name} has {bytes} bytes, which nobody wrote")));
+                return Err(invalid_data(format!("{name} is too large: it has {bytes} bytes")));
             }
             // A killed process may not have synced its last record. Sled must hold no change that this log could lose.
             file.sync_data()?;

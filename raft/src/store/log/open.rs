@@ -42,7 +42,7 @@ impl RaftLog {
         Ok(RaftLog { disk, contents: contents.into(), writing, large_entries, syncs })
     }
 
-    /// Checks that the log and the snapshot meet: what was purged is in the snapshot.
+    /// Checks that the snapshot covers all purged entries.
     ///
     /// # Errors
     /// `InvalidData` when it is not.
