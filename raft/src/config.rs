@@ -27,7 +27,7 @@ pub struct Config {
     /// Whether an empty replica waits to be added to a running cluster, instead of taking part in the bootstrap.
     pub join: bool,
     /// A follower that hears no leader stands for election after `max` plus a random time from `min` to `max`. A leader
-    /// without a quorum believes for `max` that it leads.
+    /// without a quorum accepts writes for `max`.
     pub election_timeout_min: Duration,
     /// See `election_timeout_min`.
     pub election_timeout_max: Duration,
@@ -38,7 +38,7 @@ pub struct Config {
     /// The number of entries that stay in the log behind a snapshot. They spare a follower that was away for a moment
     /// the whole snapshot.
     pub log_keep_entries: u64,
-    /// The approximate size at which the log is replaced by a snapshot, in bytes.
+    /// The approximate limit of the log, in bytes. A snapshot is made at half of it.
     pub log_bytes_max: u64,
     /// The largest number of commands that are proposed at the same time. Further ones fail with
     /// [`ProposeError::Overloaded`](crate::replica::ProposeError::Overloaded), or wait if they have no deadline.
@@ -119,12 +119,8 @@ impl Config {
             // Openraft also takes this as the time for an answer. `leadership::send_heartbeats` sends the heartbeats.
             heartbeat_interval: ms(answer_timeout(self.election_timeout_min)),
             enable_heartbeat: false,
-            // This time is for the whole transfer and the installation.
-            install_snapshot_timeout: 120_000,
             snapshot_policy: openraft::SnapshotPolicy::LogsSinceLast(self.snapshot_every_entries),
             max_in_snapshot_log_to_keep: self.log_keep_entries,
-            // A follower that lags more entries behind gets a snapshot instead of entries.
-            replication_lag_threshold: self.snapshot_every_entries.max(self.log_keep_entries),
             max_payload_entries: 256,
             // Followers write the entries while the leader still syncs them.
             broadcast_submitted_on_append: Some(true),

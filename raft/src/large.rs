@@ -20,6 +20,12 @@ pub(crate) fn time_for(bytes: usize) -> Duration {
     Duration::from_secs_f64(bytes as f64 / BYTES_PER_SECOND)
 }
 
+/// The additional time for an append: eight times [`time_for`] up to 2 s, and never less than that function allows. A
+/// backlog is sent in appends of 1 MiB, and if each timed out on a narrow link, the follower would never catch up.
+pub(crate) fn time_for_append(bytes: usize) -> Duration {
+    (time_for(bytes) * 8).min(Duration::from_secs(2)).max(time_for(bytes))
+}
+
 /// The time by which all large entries are expected to be sent and synced.
 #[derive(Debug, Default)]
 pub(crate) struct LargeEntries(Mutex<Option<Instant>>);

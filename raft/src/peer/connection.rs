@@ -1,4 +1,4 @@
-//! A connection to a peer with one call at a time.
+//! A connection to a peer with one call at a time. Only the chunks of a snapshot are sent ahead of their answers.
 //!
 //! A caller that gives up leaves the connection as it is. The next call goes on with the dialling that is still in
 //! progress, and ignores the late answer, which has another number. Otherwise a slow link, on which connecting and one
@@ -58,11 +58,22 @@ impl Connection {
             self.close();
         }
         self.open(target).await?;
+        self.send(request).await?;
+        loop {
+            // Late responses to earlier requests are skipped.
+            let (id, response) = self.receive().await?;
+            if id == self.last_id {
+                return Ok(response);
+            }
+        }
+    }
+
+    /// Sends a request on the open connection.
+    pub(super) async fn send(&mut self, request: &PeerRequest) -> Result<(), DialError> {
         self.last_id += 1;
         self.unanswered_since.get_or_insert_with(Instant::now);
         let id = self.last_id;
-        self.frames()?.send(id, request).await?;
-        self.response().await
+        Ok(self.frames()?.send(id, request).await?)
     }
 
     async fn open(&mut self, target: &Target) -> Result<(), DialError> {
@@ -88,18 +99,13 @@ impl Connection {
         }
     }
 
-    /// Waits for a response, or for another response, to the last request.
-    pub(super) async fn response(&mut self) -> Result<PeerResponse, DialError> {
-        loop {
-            let received = self.frames()?.receive::<PeerResponse>().await?;
-            self.unanswered_since = None;
-            match received {
-                Some((id, response)) if id == self.last_id => return Ok(response),
-                // A late response to an earlier request.
-                Some(_) => self.unanswered_since = Some(Instant::now()),
-                None => return Err(DialError::Io(io::ErrorKind::ConnectionReset.into())),
-            }
-        }
+    /// Waits for the next response, to whichever request.
+    pub(super) async fn receive(&mut self) -> Result<(CallId, PeerResponse), DialError> {
+        let received = self.frames()?.receive().await?;
+        let (id, response) =
+            received.ok_or(DialError::Io(io::ErrorKind::ConnectionReset.into()))?;
+        self.unanswered_since = (id != self.last_id).then(Instant::now);
+        Ok((id, response))
     }
 
     pub(super) fn close(&mut self) {

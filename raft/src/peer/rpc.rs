@@ -1,8 +1,8 @@
 //! Openraft's calls, with a connection for each purpose. A [`PeerClient`] sends appends, votes and leadership transfers,
 //! and [`serve`] answers them on the other replica. [`snapshots`] has both sides of a snapshot's transfer.
 //!
-//! Openraft must not confuse a slow peer with an absent one. So only a connection that was refused or broken is
-//! `Unreachable`, after which openraft waits before it tries again. A deadline that passes is a `Timeout`.
+//! Openraft must not confuse a slow peer with an absent one. So only a connection that breaks or cannot be made is
+//! `Unreachable`, after which openraft waits before it tries again. A call's deadline that passes is a `Timeout`.
 //!
 //! Openraft makes a client for each vote that it requests, and drops it when the time is up. The next client takes
 //! over the connection, even if it is still being dialled.
@@ -47,7 +47,7 @@ use crate::types::{Entry, EntryPayload, Peer, TypeConfig, Vote};
 /// A connection that has been unused for longer is not taken over.
 const UNUSED_MAX: Duration = Duration::from_secs(2);
 
-pub(super) type RpcError = RPCError<TypeConfig>;
+type RpcError = RPCError<TypeConfig>;
 
 /// The log connections of dropped clients, each with the time since which it is unused.
 type UnusedConnections = Mutex<BTreeMap<NodeId, (Peer, Connection, Instant)>>;
@@ -144,12 +144,19 @@ impl PeerClient {
         self.check(action, answered, within)
     }
 
-    /// Waits for a further response to the last request, which only the end of a snapshot gets.
+    /// Sends further parts of a snapshot, if there are any, and waits for the next response.
     pub(super) async fn next_response(
         &mut self,
+        parts: &[PeerRequest],
         within: Duration,
     ) -> Result<PeerResponse, RpcError> {
-        let answered = timeout(within, self.connection.response()).await;
+        let exchange = async {
+            for part in parts {
+                self.connection.send(part).await?;
+            }
+            Ok(self.connection.receive().await?.1)
+        };
+        let answered = timeout(within, exchange).await;
         self.check(RPCTypes::InstallSnapshot, answered, within)
     }
 
@@ -169,13 +176,11 @@ impl PeerClient {
                 self.connection.close();
                 Err(self.classify(error))
             }
-            Err(_) => Err(RPCError::Timeout(self.timed_out(action, within))),
+            Err(_) => {
+                let (id, target) = (self.target.dialer.identity.node_id, self.target.id);
+                Err(RPCError::Timeout(Timeout { action, id, target, timeout: within }))
+            }
         }
-    }
-
-    fn timed_out(&self, action: RPCTypes, timeout: Duration) -> Timeout<TypeConfig> {
-        let Target { dialer, id, .. } = &self.target;
-        Timeout { action, id: dialer.identity.node_id, target: *id, timeout }
     }
 
     fn classify(&mut self, error: DialError) -> RpcError {
@@ -237,7 +242,7 @@ fn command_bytes(append: &Append) -> usize {
     append.entries.iter().map(bytes).sum()
 }
 
-pub(super) fn network_error(error: &io::Error) -> RpcError {
+fn network_error(error: &io::Error) -> RpcError {
     RPCError::Network(NetworkError::new(error))
 }
 
@@ -253,7 +258,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         // An append that times out too early is sent again in full, which adds load to a machine that is already busy.
         let within = match self.target.purpose {
             Purpose::Heartbeat => option.hard_ttl(),
-            _ => option.hard_ttl().max(self.target.silence_max) + large::time_for(bytes),
+            _ => option.hard_ttl().max(self.target.silence_max) + large::time_for_append(bytes),
         };
         let previous = rpc.prev_log_id.as_ref().map(|id| id.index);
         let last = rpc.entries.last().map(|entry| entry.log_id.index).or(previous);
@@ -310,18 +315,14 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         vote: Vote,
         snapshot: Snapshot,
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
-        option: RPCOption,
+        _: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-        let within = option.hard_ttl();
-        let error = tokio::select! {
-            closed = cancel => closed.into(),
-            sent = timeout(within, snapshots::send(self, vote, snapshot)) => match sent {
-                Ok(sent) => return Ok(sent?),
-                Err(_) => StreamingError::Timeout(self.timed_out(RPCTypes::InstallSnapshot, within)),
-            },
+        // Only silence ends a transfer. With a limit on the whole, a large snapshot might begin again for ever.
+        let sent = tokio::select! {
+            closed = cancel => Err(closed.into()),
+            sent = snapshots::send(self, vote, snapshot) => sent,
         };
-        self.connection.close();
-        Err(error)
+        sent.inspect_err(|_| self.connection.close())
     }
 
     async fn transfer_leader(

@@ -1,56 +1,58 @@
 //! The transfer of a snapshot: the leader sends it in chunks, and the other replica installs it.
 
-use std::io;
 use std::pin::pin;
 use std::time::Duration;
+use std::{io, iter};
 
+use openraft::StorageError;
+use openraft::errors::StreamingError;
 use openraft::network::RPCTypes;
 use openraft::raft::SnapshotResponse;
+use openraft::type_config::TypeConfigExt as _;
 use tokio::time::interval;
 
 use super::frame::{CallId, Frames};
 use super::message::{PeerRequest, PeerResponse};
-use super::rpc::{PeerClient, RpcError, network_error};
+use super::rpc::PeerClient;
 use super::unexpected_request;
 use crate::shared::Core;
 use crate::store::snapshot::Snapshot;
 use crate::types::{TypeConfig, Vote};
 
-/// How long a peer that receives a snapshot may be silent. While it works, it says so regularly. The time is short,
+/// How long a peer that receives a snapshot may be silent. While it installs, it says so regularly. The time is short,
 /// because a connection that a partition has cut must be given up soon.
 const SNAPSHOT_SILENCE: Duration = Duration::from_secs(2);
 
 /// How often a peer that waits for long work is told that the work goes on.
 const WORKING_INTERVAL: Duration = Duration::from_millis(500);
 
+/// How many chunks may be unanswered. With one, a distant peer would get only 16 KiB in each round trip.
+const CHUNKS_IN_FLIGHT: usize = 32;
+
+/// Sends a snapshot. If it cannot be read, openraft stops this replica, and another leader sends its own.
 pub(super) async fn send(
     client: &mut PeerClient,
     vote: Vote,
-    snapshot: Snapshot,
-) -> Result<SnapshotResponse<TypeConfig>, RpcError> {
-    let action = RPCTypes::InstallSnapshot;
-    let header = snapshot.snapshot.header();
-    let begin = PeerRequest::SnapshotBegin { vote, meta: snapshot.meta, header };
-    send_part(client, &begin).await?;
-    for number in 0..header.chunks {
-        let chunk = snapshot.snapshot.chunk(number).map_err(|error| network_error(&error))?;
-        send_part(client, &PeerRequest::SnapshotChunk(chunk.into())).await?;
-    }
-    // The peer verifies and stores the whole snapshot, and answers `Pong` until that is done.
-    let mut response = client.call(action, &PeerRequest::SnapshotEnd, SNAPSHOT_SILENCE).await?;
-    while matches!(response, PeerResponse::Pong) {
-        response = client.next_response(SNAPSHOT_SILENCE).await?;
+    Snapshot { meta, snapshot }: Snapshot,
+) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
+    let header = snapshot.header();
+    let begin = PeerRequest::SnapshotBegin { vote, meta, header };
+    let mut response = client.call(RPCTypes::InstallSnapshot, &begin, SNAPSHOT_SILENCE).await?;
+    let chunk = |number| Ok(PeerRequest::SnapshotChunk(snapshot.chunk(number)?.into()));
+    let mut parts = (0..header.chunks).map(chunk).chain([Ok(PeerRequest::SnapshotEnd)]);
+    // The window grows with each answer. Sending all of it at once would time out on a narrow link.
+    let mut growing = iter::repeat_n(2, CHUNKS_IN_FLIGHT - 1);
+    // After the end the peer verifies and stores the whole snapshot, and answers `Pong` until that is done.
+    while matches!(response, PeerResponse::Received | PeerResponse::Pong) {
+        let next: io::Result<Vec<_>> = parts.by_ref().take(growing.next().unwrap_or(1)).collect();
+        let next = next.map_err(|error| {
+            StorageError::read_snapshot(None, TypeConfig::err_from_error(&error))
+        })?;
+        response = client.next_response(&next, SNAPSHOT_SILENCE).await?;
     }
     match response {
         PeerResponse::Snapshot(response) => Ok(response),
-        _ => Err(client.unexpected_response()),
-    }
-}
-
-async fn send_part(client: &mut PeerClient, part: &PeerRequest) -> Result<(), RpcError> {
-    match client.call(RPCTypes::InstallSnapshot, part, SNAPSHOT_SILENCE).await? {
-        PeerResponse::Received => Ok(()),
-        _ => Err(client.unexpected_response()),
+        _ => Err(client.unexpected_response().into()),
     }
 }
 
@@ -67,6 +69,7 @@ pub(super) async fn serve(mut frames: Frames, core: &Core) -> io::Result<()> {
             PeerRequest::SnapshotChunk(chunk) => {
                 let (writer, ..) = incoming.as_mut().ok_or_else(unexpected_request)?;
                 writer.put(&chunk)?;
+                writer.pause().await;
                 PeerResponse::Received
             }
             PeerRequest::SnapshotEnd => {

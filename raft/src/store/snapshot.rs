@@ -162,6 +162,14 @@ impl SnapshotWriter {
         Ok(())
     }
 
+    /// Lets other tasks run between two chunks, and lets the disk catch up.
+    pub(crate) async fn pause(&self) {
+        match self.chunks.disk.is_behind() {
+            true => tokio::time::sleep(CHUNK_PAUSE).await,
+            false => tokio::task::yield_now().await,
+        }
+    }
+
     /// Ends a snapshot that was built here; durable when it returns.
     async fn finish(self, tables_digest: u128) -> io::Result<SnapshotData> {
         let ChunkTotals { count: chunks, bytes, hasher } = self.written;
@@ -269,11 +277,7 @@ impl SnapshotStore {
             add_section(&mut pending, &section)?;
             for chunk in pending.chunks_exact(CHUNK_BYTES_MAX) {
                 writer.put(chunk)?;
-                if self.disk.is_behind() {
-                    tokio::time::sleep(CHUNK_PAUSE).await;
-                } else {
-                    tokio::task::yield_now().await;
-                }
+                writer.pause().await;
             }
             pending.drain(..pending.len() - pending.len() % CHUNK_BYTES_MAX);
         }
@@ -314,7 +318,7 @@ impl SnapshotStore {
         let mut writer = self.begin();
         for number in 0..data.header.chunks {
             writer.put(&data.chunk(number)?)?;
-            tokio::task::yield_now().await;
+            writer.pause().await;
         }
         writer.finish_received(data.header).await
     }

@@ -2,6 +2,7 @@
 
 mod addresses;
 mod batches;
+mod catching_up;
 mod cluster;
 mod dead_leader;
 mod large_entries;
