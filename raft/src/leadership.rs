@@ -13,6 +13,9 @@ use crate::reach::ping::answering;
 use crate::shared::Core;
 use crate::status::types::{MemberRole, Status};
 
+/// A leader that [`may_block_an_election`] sends heartbeats during only one of this many election timeouts.
+const PROBE_CYCLE: u32 = 5;
+
 /// Sends heartbeats while this replica leads.
 ///
 /// Openraft uses one setting as both the heartbeat interval and the timeout for the answer. Between distant replicas
@@ -22,13 +25,26 @@ pub(crate) async fn send_heartbeats(core: Arc<Core>) {
     let metrics = core.raft.server_metrics();
     let mut ticks = interval(core.config.heartbeat_interval);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let (timeout, mut cycle_began) = (core.config.election_timeout_max, Instant::now());
     loop {
         ticks.tick().await;
         let leads = metrics.borrow_watched().state == ServerState::Leader;
-        if leads && core.raft.trigger().heartbeat().await.is_err() {
+        if !(leads && may_block_an_election(&core)) || cycle_began.elapsed() > timeout * PROBE_CYCLE
+        {
+            cycle_began = Instant::now();
+        }
+        let is_due = leads && cycle_began.elapsed() <= timeout;
+        if is_due && core.raft.trigger().heartbeat().await.is_err() {
             return;
         }
     }
+}
+
+/// Whether this leader has lost its quorum but may still reach a follower. As long as that follower gets heartbeats, it
+/// votes for nobody else. With three members, the leader and that follower are a quorum.
+pub(crate) fn may_block_an_election(core: &Core) -> bool {
+    let status = core.status.borrow();
+    status.leader.is_none() && status.members.len() > 3
 }
 
 /// Asks a voter to take over the leadership, and waits until another replica leads. Returns that replica.

@@ -24,7 +24,6 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use self::types::Waiter;
 pub use self::types::{ReadError, Round};
-use crate::lifecycle;
 use crate::machine::{Index, NodeId, Term};
 use crate::peer::calls::CallError;
 use crate::peer::message::{PeerRequest, PeerResponse};
@@ -32,6 +31,7 @@ use crate::quorum::is_quorum;
 use crate::running::RunningReplica;
 use crate::shared::Core;
 use crate::types::{LogId, Vote};
+use crate::{leadership, lifecycle};
 
 /// The largest number of callers that wait for a round to begin. The application should stay well below this, because
 /// only it knows which callers matter most.
@@ -47,8 +47,8 @@ impl RunningReplica {
     /// Waits for a read-index round that begins after this call, and until this replica has applied the log up to the
     /// round's index. What the tables say then is linearizable. Any replica can do this.
     ///
-    /// It also returns when `early` has reached the round's index. The
-    /// application sets `early` to an entry's index if it can show that entry's result before it is fully applied.
+    /// It also returns when `early` has reached the round's index. The application sets `early` to an entry's index if it
+    /// can show that entry's result before it is fully applied.
     pub fn read_index<'a>(
         &'a self,
         deadline: Instant,
@@ -189,7 +189,9 @@ async fn confirmed_by_heartbeats(
 ) -> Result<(Index, Term), ReadError> {
     let wait = deadline.saturating_duration_since(Instant::now());
     // A maximum age of zero rules out openraft's leader lease: only heartbeats that are sent from now on count.
-    let option = LinearizerOption::new(Some(Duration::ZERO), true).with_wait_timeout(wait);
+    let sends_heartbeats = !leadership::may_block_an_election(core);
+    let option =
+        LinearizerOption::new(Some(Duration::ZERO), sends_heartbeats).with_wait_timeout(wait);
     match timeout_at(deadline, core.raft.get_read_linearizer(option)).await {
         // This is the committed index, or the first entry of the leader's term if that is later.
         Ok(Ok(linearizer)) => {

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::net::TcpListener;
 
+use futures_util::FutureExt as _;
 use signpost_raft::disk::simulated::Loss;
 use signpost_raft::machine::NodeId;
 use signpost_raft::rounds::ReadError;
@@ -16,8 +17,8 @@ use signpost_tls::{PortSecurity, replica_name};
 use tokio::time::Instant;
 
 use crate::cluster::{
-    Cluster, Node, PATIENT_ELECTION_MAX, PATIENT_ELECTION_MIN, leader, propose, soon, take_leader,
-    until_all_read,
+    Cluster, DEADLINE, Node, PATIENT_ELECTION_MAX, PATIENT_ELECTION_MIN, leader, propose, soon,
+    take_leader, until_all_read,
 };
 use crate::network::Trouble;
 
@@ -134,4 +135,21 @@ async fn a_follower_that_cannot_connect_to_the_leader_says_so_to_its_readers() {
         if read == Err(ReadError::LeaderUnreachable(lead)) { Ok(()) } else { Err(read) }
     })
     .await;
+}
+
+/// One of five is down, so the three others need the vote of the follower that still hears the leader.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_that_reaches_only_a_minority_lets_the_majority_elect_another() {
+    let (cluster, mut nodes) = Cluster::of(1..=5).with_networks().await;
+    let former = take_leader(&mut nodes).await;
+    nodes.pop();
+    for (from, to) in nodes[1..].iter().flat_map(|node| [(node, &former), (&former, node)]) {
+        cluster.networks[&from.id()].set(&cluster.common.peers[&to.id()], Trouble::Held);
+    }
+    // Reads cause heartbeats too.
+    let read = || former.replica.read_index(soon(), None).map(drop);
+    tokio::select! {
+        _ = leader(&nodes) => {}
+        _ = throughout(DEADLINE, read) => panic!("nobody is elected"),
+    }
 }
