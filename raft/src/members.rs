@@ -25,8 +25,8 @@ use crate::running::RunningReplica;
 use crate::status::types::{Member, MemberRole, members_of, peer_of};
 use crate::types::{LogId, Peer, StoredMembership};
 
-/// A learner that lags more entries behind is not promoted.
-const PROMOTE_LAG_MAX: u64 = 1_000;
+/// A replica that lags more entries behind is not promoted, and is not given the leadership.
+const LAG_MAX: u64 = 1_000;
 
 /// How long a replica may take to say who it is, or to answer a ping.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -216,6 +216,8 @@ impl RunningReplica {
         if !answers(&self.core, to, ping_deadline(deadline)).await {
             return refused(format!("replica {to} does not answer: start it, or choose another"));
         }
+        // Once the transfer begins, this leader accepts no writes, even if the other replica cannot take over.
+        self.wait_until_caught_up(to, deadline).await?;
         match leadership::transfer(&self.core, to, deadline).await? {
             leader if leader == to => Ok(()),
             other => Err(MemberError::Unknown(format!("replica {other} has taken over instead"))),
@@ -292,7 +294,7 @@ impl RunningReplica {
     async fn wait_until_caught_up(&self, id: NodeId, deadline: Instant) -> Result<(), MemberError> {
         loop {
             let lag = self.lag_of(id);
-            if lag.is_some_and(|lag| lag <= PROMOTE_LAG_MAX) {
+            if lag.is_some_and(|lag| lag <= LAG_MAX) {
                 return Ok(());
             }
             self.check_leads()?;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::try_join_all;
 use signpost_raft::config::Config;
 use signpost_raft::disk::Table;
 use signpost_raft::disk::simulated::{Loss, SimulatedDisk};
@@ -9,7 +10,7 @@ use signpost_raft::members::MemberError;
 use signpost_raft::replica::CallError;
 use signpost_raft::rounds::ReadError;
 use signpost_raft::status::{Role, Status};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use crate::cluster::{Cluster, Node, STUCK, leader, propose, soon, take_leader, until};
 
@@ -39,6 +40,20 @@ async fn no_change_is_made_that_needs_a_replica_that_is_down() {
     }
     lead.remove(3, soon()).await.expect("it is down itself");
     propose(&nodes, "after").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_leadership_is_not_transferred_to_a_voter_that_is_far_behind() {
+    let (cluster, mut nodes) = Cluster::patient([1, 2, 3]).simulated().await;
+    let (lead, behind) = (take_leader(&mut nodes).await, nodes[0].id());
+    cluster.disks[&behind].set_sync_latency(Some(STUCK));
+    for _ in 0..3 {
+        let writes = (0..400).map(|_| lead.replica.propose("word".into(), soon()));
+        try_join_all(writes).await.expect("two are a quorum");
+    }
+    let refused = lead.replica.transfer(behind, Instant::now() + Duration::from_secs(1)).await;
+    assert!(matches!(refused, Err(MemberError::Refused(_))), "{refused:?}");
+    lead.replica.propose("after".into(), soon()).await.expect("it still leads");
 }
 
 /// A new leader does not know at first whether the last change was committed, nor who has caught up.
