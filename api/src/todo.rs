@@ -20,7 +20,7 @@ pub struct TopicTodo {
     /// Create or change the topic.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub put: Option<TopicPut>,
-    /// The broker was not registered when this was decided. So it is unknown whether it can be told.
+    /// The broker was not registered, or could not be called, when this was decided. So it may never be told.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub away: bool,
 }

@@ -127,7 +127,11 @@ impl LockedTopic<'_> {
         for (name, queues) in former {
             self.left.entry(name).or_default().put = put(&queues);
         }
-        let todo = |(name, queues)| (name, Todo { put: put(&queues), ..Todo::default() });
+        let todo = |(name, mut queues): (BrokerName, QueueConfig)| {
+            let kept = settings::perm_of_absent_master(tables, topic, &name);
+            queues.perm = changes[&name].perm.or(kept).unwrap_or(queues.perm);
+            (name, Todo { put: put(&queues), ..Todo::default() })
+        };
         let todos: Todos = routed.into_iter().map(todo).collect();
         Ok(self.finish(written, todos, &reaches, missing).await)
     }
@@ -162,8 +166,6 @@ impl LockedTopic<'_> {
         tables: &RouteTables,
     ) -> Result<TopicChanged, ServiceError> {
         let topic = self.topic;
-        // There is nothing new to say about brokers that are still away.
-        let is_here = |name: &&BrokerName| tables.live_master(name).is_some();
         let mut names = holders(tables, topic);
         if !has_legal_characters(topic) {
             // Request 217 can route such a name to a broker that cannot have it, and would never confirm its deletion.
@@ -171,7 +173,11 @@ impl LockedTopic<'_> {
                 tables.registrations_of(name).any(|live| live.content.get(topic).is_some())
             });
         }
-        names.extend(self.left.keys().filter(is_here).cloned());
+        // An absent broker that only waits for an earlier deletion needs no second one.
+        let is_concerned = |name: &&BrokerName| {
+            tables.live_master(name).is_some() || self.left[*name].put.is_some()
+        };
+        names.extend(self.left.keys().filter(is_concerned).cloned());
         let reaches = self.reaches(tables, names.iter().collect()).await;
         let mut away = if names.is_empty() { BTreeSet::new() } else { away(tables) };
         away.retain(|name| !names.contains(name));

@@ -52,7 +52,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::errors::{ServiceError, Unavailable};
 use crate::keyed_locks::KeyedLocks;
 use crate::machine::PublishedTables;
-use crate::routes::command::{BrokerName, Patch, Register, Topic};
+use crate::routes::command::{BrokerName, Patch, Protocol, Register, Topic};
 use crate::service::NameService;
 
 /// How many changes of topics may be in progress or wait.
@@ -112,13 +112,18 @@ impl Topics {
 
     /// The registration without the topics whose deletion this broker has not confirmed. `can_receive_deletions` says whether the
     /// broker can be told of a deletion: it is a stock broker, or replicas may connect to it. If it cannot, topics that
-    /// were deleted while it was away stay in the registration.
+    /// were deleted while it was away or could not be called stay in the registration.
     pub(crate) fn without_deleted<'r>(
         &self,
         register: &'r Register,
         can_receive_deletions: bool,
     ) -> Cow<'r, Register> {
-        let lists = |topic: &str| register.topics.contains(topic);
+        // The registrations of a stock broker are merged. So a topic of an earlier one stays, unless it is named as gone.
+        let view = self.published.load();
+        let merged = view.tables.registration(&register.key);
+        let merged = merged.filter(|_| register.protocol == Protocol::Remoting);
+        let stays = |topic: &str| merged.is_some_and(|live| live.content.get(topic).is_some());
+        let lists = |topic: &str| register.topics.contains(topic) || stays(topic);
         let deleted = self.deleted(&register.key.name, can_receive_deletions, lists);
         if deleted.is_empty() {
             return Cow::Borrowed(register);
@@ -128,6 +133,7 @@ impl Topics {
         register.topics =
             register.topics.iter().filter(|(topic, _)| !deleted.contains(*topic)).collect();
         register.mappings.retain(|topic, _| !deleted.contains(topic));
+        register.gone.extend(deleted.into_iter().filter(|topic| stays(topic)));
         Cow::Owned(register)
     }
 

@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 
 use signpost_api::TopicConfig;
 
+use super::pending;
 use crate::answers::QueueChange;
-use crate::routes::RouteTables;
 use crate::routes::command::{BrokerName, QueueConfig};
+use crate::routes::content::topic_hash;
+use crate::routes::{RouteTables, WRITE};
 
 /// The queues of a new topic, unless the change names others.
 const NEW: QueueConfig =
@@ -18,9 +20,35 @@ pub(crate) fn changed(
     topic: &str,
     changes: &BTreeMap<BrokerName, QueueChange>,
 ) -> BTreeMap<BrokerName, QueueConfig> {
-    let row = tables.topic(topic);
-    let on = |broker: &str| row.and_then(|row| row.queue(broker)).map(|queue| &queue.queues);
-    changes.iter().map(|(broker, change)| (broker.clone(), merged(on(broker), change))).collect()
+    let present =
+        |broker: &str| routed(tables, topic, broker).or_else(|| waiting(tables, topic, broker));
+    let merge = |(broker, change): (&BrokerName, _)| {
+        (broker.clone(), merged(present(broker).as_ref(), change))
+    };
+    changes.iter().map(merge).collect()
+}
+
+/// The topic's permission at an absent master, where the route may not show it: a slave that acts as master is routed
+/// without the write permission.
+pub(super) fn perm_of_absent_master(
+    tables: &RouteTables,
+    topic: &str,
+    broker: &str,
+) -> Option<u32> {
+    let mut writable = routed(tables, topic, broker).filter(|_| !tables.has_master(broker))?;
+    writable.perm |= WRITE;
+    let hash = Some(topic_hash(&writable, None));
+    let is_writable = tables.registrations_of(broker).any(|slave| slave.content.get(topic) == hash);
+    Some(waiting(tables, topic, broker).or(is_writable.then_some(writable))?.perm)
+}
+
+fn routed(tables: &RouteTables, topic: &str, broker: &str) -> Option<QueueConfig> {
+    Some(tables.queue(topic, broker)?.queues.clone())
+}
+
+/// The queues of an earlier change that the broker has not confirmed.
+fn waiting(tables: &RouteTables, topic: &str, broker: &str) -> Option<QueueConfig> {
+    Some(queues_of(&pending::of_topic(tables, topic).remove(broker)?.put?.queues))
 }
 
 /// The queues in the form of the API.

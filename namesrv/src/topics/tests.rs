@@ -10,6 +10,7 @@ use signpost_remoting::{
 };
 use signpost_testkit::requests::serve_at;
 use signpost_testkit::wait::until_true;
+use tokio::time::sleep;
 
 use super::pending::{self, PENDING_TOPICS, is_any};
 use crate::answers::{QueueChange, TopicChange, TopicChanged};
@@ -19,7 +20,7 @@ use crate::fake_log::{
     Decision, FakeLog, Proposals, Rounds, Scene, master, put_kv, queues, registration,
     secrets_key_file, unregistration,
 };
-use crate::routes::command::{Patch, Protocol, Register, RouteCommand};
+use crate::routes::command::{BrokerKey, Patch, Protocol, Register, RouteCommand};
 
 /// What a broker was asked: request code, topic, queues to write.
 type Asked = (i32, String, Option<String>);
@@ -191,6 +192,7 @@ async fn a_topic_that_is_made_anew_is_deleted_first_where_it_was_not() {
     scene.change("T", TopicChange::Delete).await.expect("deleted from the routes");
     let changed = scene.change("T", put("a", Some(8))).await.expect("made in the routes");
     assert_eq!(changed.missing.len(), 1, "{changed:?}");
+    scene.change("T", put("a", None)).await.expect("it keeps the pending settings");
     let (_, broker) = listen(&address.to_string(), Broker::default()).await;
     until_true("the broker has caught up", || !scene.is_pending()).await;
     assert_eq!(asked(&broker), [deleted("T"), created("T", 8)]);
@@ -260,7 +262,7 @@ async fn who_was_away_deletes_it_on_return_and_registrations_by_hand_count_at_on
     scene.register(registration("by-hand", 2, &["T"])).await.expect("registered");
     assert!(scene.is_routed("T"), "its address cannot be called: what is said of it counts");
     scene.register(registered("b", 2, address, &["T"])).await.expect("registered");
-    let is_listed = scene.tables().topic("T").is_some_and(|row| row.queue("b").is_some());
+    let is_listed = scene.tables().queue("T", "b").is_some();
     assert!(!is_listed, "a message that it acknowledged now would be deleted");
     until_true("b is told", || asked(&broker) == [deleted("T")]).await;
     let is_done = || !pending::of_topic(&scene.tables(), "T").contains_key("b");
@@ -280,6 +282,65 @@ async fn nobody_has_replicas_call_other_hosts() {
     again.claim.as_mut().expect("named").incarnation = 2;
     scene.log.apply(RouteCommand::Register(again));
     assert!(scene.is_routed("T"), "nobody can know whether it has deleted the topic");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_broker_that_asks_has_its_full_time_for_each_change() {
+    let scene = Scene::new();
+    scene.register(registration("a", 1, &["T"])).await.expect("registered");
+    for (topic, change) in [("U", put("a", None)), ("T", TopicChange::Delete)] {
+        scene.change(topic, change).await.expect("changed in the routes");
+        sleep(Duration::from_secs(50)).await;
+    }
+    let is_pending = |topic| !pending::of_topic(&scene.tables(), topic).is_empty();
+    assert_eq!((is_pending("U"), is_pending("T")), (false, true));
+    scene.register(registration("a", 2, &[])).await.expect("it has deleted the topic");
+    sleep(Duration::from_secs(2)).await;
+    assert!(!scene.is_pending(), "the broker cannot create the topic again until then");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deletion_ends_when_a_stock_broker_that_cannot_be_called_stops_listing_the_topic() {
+    let scene = Scene::new();
+    let stock = |topics| Register {
+        protocol: Protocol::Remoting,
+        claim: None,
+        ..registration("a", 1, topics)
+    };
+    let (with, without) = (&["T", "U", "V"][..], &["U", "V"][..]);
+    scene.register_stock(stock(with), None).await.expect("registered");
+    scene.change("T", TopicChange::Delete).await.expect("deleted from the routes");
+    for (topics, is_pending, is_routed) in
+        [(with, true, false), (without, false, false), (with, false, true)]
+    {
+        for _ in 0..4 {
+            scene.register_stock(stock(topics), None).await.expect("registered");
+            sleep(Duration::from_secs(30)).await;
+        }
+        assert_eq!((scene.is_pending(), scene.is_routed("T")), (is_pending, is_routed));
+    }
+}
+
+#[tokio::test]
+async fn an_absent_master_keeps_its_write_permission_and_gets_no_topic_that_was_deleted_again() {
+    let scene = Scene::new();
+    let keys = [0, 1].map(|id| BrokerKey { id, ..master("a") });
+    for key in keys.clone() {
+        let (address, enable_acting_master) = (format!("a:{}", key.id + 1), Some(true));
+        let register =
+            Register { key, address, enable_acting_master, ..registration("a", 1, &["T"]) };
+        scene.log.apply(RouteCommand::Register(register));
+    }
+    let pending_put = || pending::of_topic(&scene.tables(), "T")["a"].put.clone();
+    scene.log.apply(unregistration(master("a")));
+    for write_queues in [2, 3] {
+        scene.change("T", put("a", Some(write_queues))).await.expect("changed in the routes");
+        let routed = scene.tables().queue("T", "a").unwrap().queues.perm;
+        assert_eq!((routed, pending_put().unwrap().queues.perm), (4, 6));
+    }
+    scene.log.apply(unregistration(keys[1].clone()));
+    scene.change("T", TopicChange::Delete).await.expect("deleted");
+    assert_eq!(pending_put(), None);
 }
 
 #[tokio::test]
@@ -360,7 +421,7 @@ async fn no_write_of_a_broker_undoes_a_deletion_that_is_applied_while_it_waits()
                 }
             };
             let deleting = async {
-                tokio::time::sleep(pause).await;
+                sleep(pause).await;
                 scene.log.set_proposals(Proposals::Apply);
                 if deleted_by == "this leader" {
                     scene.change("T", TopicChange::Delete).await.expect("deleted");

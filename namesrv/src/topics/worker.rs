@@ -8,16 +8,17 @@ use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
 use signpost_api::TopicPut;
+use signpost_raft::machine::Index;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::time::{Instant, sleep};
 
-use super::TopicOverride;
 use super::holders::Reach;
 use super::locked::LockedTopic;
 use super::pending::{self, PENDING_TOPICS, Todo};
 use super::settings::queues_of;
+use super::{LISTED_FOR, TopicOverride};
 use crate::log::Role;
-use crate::routes::command::{BrokerName, RouteCommand, Topic};
+use crate::routes::command::{BrokerName, Protocol, RouteCommand, Topic};
 use crate::routes::content::topic_hash;
 use crate::routes::{Registration, RegistrationEvent};
 use crate::service::NameService;
@@ -34,23 +35,25 @@ const BROKERS_AT_ONCE: usize = 64;
 
 /// When a broker that has not confirmed is told again.
 struct Retry {
-    since: Instant,
     at: Instant,
     pause: Duration,
     /// The topic that has failed. It comes last next time, so that a lasting refusal does not hold up the others.
     failed: Topic,
 }
 
-/// A broker that registers over HTTP renews its lease within this time. By then it is known whether it may be called.
-fn is_known_within(ttl_ms: u64) -> Duration {
-    Duration::from_millis(ttl_ms) / 2 + Duration::from_secs(10)
+/// When this leader first saw each pending change while its broker was registered, by [`change_key`].
+type FirstSeen = BTreeMap<(Option<Index>, Index), Instant>;
+
+/// The log index of a change, and the epoch of its broker.
+fn change_key(todo: &Todo, master: &Registration) -> (Option<Index>, Index) {
+    (todo.put.as_ref().map(|put| put.index).or(todo.delete), master.epoch)
 }
 
 impl NameService {
     /// Works on the pending changes while this replica leads.
     pub(crate) async fn run_topics(self: Arc<Self>) {
         let mut registrations = self.registrations.subscribe();
-        let mut retries: BTreeMap<BrokerName, Retry> = BTreeMap::new();
+        let (mut retries, mut seen) = (BTreeMap::<BrokerName, Retry>::new(), FirstSeen::new());
         loop {
             tokio::select! {
                 () = sleep(INTERVAL) => {}
@@ -65,32 +68,36 @@ impl NameService {
             if self.log.status().role != Role::Leader
                 || !pending::is_any(&self.published.load().tables)
             {
-                retries.clear();
+                (retries, seen) = Default::default();
                 continue;
             }
-            self.tell_pending(&mut retries).await;
+            self.tell_pending(&mut retries, &mut seen).await;
         }
     }
 
-    async fn tell_pending(&self, retries: &mut BTreeMap<BrokerName, Retry>) {
-        let now = Instant::now();
-        let mut due: BTreeMap<BrokerName, Vec<Topic>> = BTreeMap::new();
-        {
-            let tables = &self.published.load().tables;
-            for (topic, todos) in pending::listed(tables, |_| true) {
-                for name in todos.into_keys().filter(|name| tables.live_master(name).is_some()) {
-                    if retries.get(&name).is_none_or(|retry| retry.at <= now) {
-                        due.entry(name).or_default().push(topic.to_owned());
-                    }
+    async fn tell_pending(&self, retries: &mut BTreeMap<BrokerName, Retry>, seen: &mut FirstSeen) {
+        let (now, seen_before) = (Instant::now(), std::mem::take(seen));
+        let mut due: BTreeMap<BrokerName, Vec<(Topic, Todo)>> = BTreeMap::new();
+        let tables = &self.published.load().tables;
+        for (topic, todos) in pending::listed(tables, |_| true) {
+            for (name, todo) in todos {
+                let Some(master) = tables.live_master(&name) else { continue };
+                let key = change_key(&todo, master);
+                seen.insert(key, *seen_before.get(&key).unwrap_or(&now));
+                if retries.get(&name).is_none_or(|retry| retry.at <= now) {
+                    due.entry(name).or_default().push((topic.to_owned(), todo));
                 }
             }
         }
-        let before = &*retries;
+        let (before, seen) = (&*retries, &*seen);
         let told = due.into_iter().map(|(name, mut topics)| async move {
-            let tried_for = before.get(&name).map_or(Duration::ZERO, |of| now - of.since);
-            topics.sort_by_key(|topic| before.get(&name).is_some_and(|of| *topic <= of.failed));
-            for topic in topics {
-                if let Err(why) = self.tell_pending_topic(&topic, &name, tried_for).await {
+            // A broker that cannot be called gets no backoff. Its changes are checked in every pass, without their locks.
+            if !matches!(self.reach(tables, &name).await, Reach::Calls(_)) {
+                topics.retain(|(topic, todo)| self.is_wait_over(&name, topic, todo, seen));
+            }
+            topics.sort_by_key(|(topic, _)| before.get(&name).is_some_and(|of| *topic <= of.failed));
+            for (topic, _) in topics {
+                if let Err(why) = self.tell_pending_topic(&topic, &name, seen).await {
                     tracing::debug!(broker = %name, topic, why = why.to_string(), "a broker does not have a topic's change yet");
                     return (name, Some(topic));
                 }
@@ -101,40 +108,48 @@ impl NameService {
         for (name, failed) in told {
             let before = retries.remove(&name);
             let Some(failed) = failed else { continue };
-            let (since, pause) = match before {
-                Some(before) => (before.since, (before.pause * 2).min(PAUSE_MAX)),
-                None => (now, PAUSE_MIN),
-            };
-            retries.insert(name, Retry { since, at: Instant::now() + pause, pause, failed });
+            let pause = before.map_or(PAUSE_MIN, |before| (before.pause * 2).min(PAUSE_MAX));
+            retries.insert(name, Retry { at: Instant::now() + pause, pause, failed });
         }
     }
 
-    /// Tells one broker of one topic, if that is still to be done. Attempts at this broker have failed for `tried_for`.
+    /// Whether a change can be forgotten that is pending for a broker that cannot be called.
+    fn is_wait_over(
+        &self,
+        name: &BrokerName,
+        topic: &Topic,
+        todo: &Todo,
+        seen: &FirstSeen,
+    ) -> bool {
+        let view = self.published.load();
+        let Some(master) = view.tables.live_master(name) else { return false };
+        // A broker renews its lease within this time. By then it is known whether it may be called.
+        let patience = Duration::from_millis(master.lease_ttl_ms) / 2 + Duration::from_secs(10);
+        let waited = seen.get(&change_key(todo, master)).map_or(Duration::ZERO, Instant::elapsed);
+        if master.protocol == Protocol::Http {
+            // If it has not obeyed by now, it counts as registered by hand, and its registration decides.
+            return waited >= patience || has_obeyed(master, topic, todo);
+        }
+        // Its registrations show whether an operator has deleted the topic there. A new leader must see one first.
+        let is_deleted =
+            master.content.get(topic).is_none() && self.topics.is_unlisted(name, topic);
+        waited >= patience.max(LISTED_FOR) && (todo.delete.is_none() || is_deleted)
+    }
+
+    /// Tells one broker of one topic, if that is still to be done.
     async fn tell_pending_topic(
         &self,
         topic: &Topic,
         name: &BrokerName,
-        tried_for: Duration,
+        seen: &FirstSeen,
     ) -> Result<(), Box<dyn Error + Send + Sync>> {
         let deadline = Instant::now() + DEADLINE;
         let mut locked = LockedTopic::lock(self, topic, deadline).await?;
         let Some(todo) = locked.left.remove(name) else { return Ok(()) };
-        let view = self.published.load();
-        let master = view.tables.live_master(name).cloned().ok_or("it has no master now")?;
-        let reach = self.reach(&view.tables, name).await;
-        drop(view);
-        if let Reach::Asks(why) | Reach::Closed(why) = &reach {
-            let is_known = tried_for >= is_known_within(master.lease_ttl_ms);
-            let is_over = if matches!(reach, Reach::Asks(_)) {
-                // If it has not obeyed by now, it was registered by hand, and its registration counts.
-                is_known || has_obeyed(&master, topic, &todo)
-            } else {
-                // Its registrations show whether somebody else has told it.
-                let lists = master.content.get(topic).is_some();
-                let is_deleted = !lists && self.topics.is_unlisted(name, topic);
-                is_known && (todo.delete.is_none() || is_deleted)
-            };
-            return if is_over { Ok(locked.remember().await?) } else { Err(why.clone().into()) };
+        let reach = self.reach(&self.published.load().tables, name).await;
+        if !matches!(reach, Reach::Calls(_)) {
+            let is_over = self.is_wait_over(name, topic, &todo, seen);
+            return if is_over { Ok(locked.remember().await?) } else { Ok(()) };
         }
         locked.require_same_term()?;
         // The deletion is removed from the pending row before the topic is created again.
@@ -148,7 +163,7 @@ impl NameService {
             locked.remember().await?;
         }
         if let Some(TopicPut { queues, .. }) = put {
-            // The route has left this broker out while it had the former topic.
+            // The route lacks this broker if it was away, or still had the former topic.
             let brokers = [(name.clone(), queues_of(&queues))].into();
             let command = RouteCommand::PutTopic { topic: topic.clone(), brokers };
             let caller = self.own_caller(PENDING_TOPICS);
