@@ -32,7 +32,7 @@ const LOOKUP_INTERVAL: Duration = Duration::from_millis(20);
 const LOOKUPS_MAX: usize = 1024;
 /// How long a send keeps asking the name cluster whether its new topic has a route. Stock clients
 /// wait 3 s for their answer.
-const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
 /// The epoch of a broker without a registration.
 const NOT_REGISTERED: u64 = 0;
 /// This equals no epoch, so a broker with this value has not caught up.
@@ -75,6 +75,9 @@ pub(crate) struct NameCluster {
     /// for them, because a retry of the deletion would delete these too. This repeats what `TopicChanges` knows, for sends
     /// to read without its lock.
     pub(crate) being_deleted: TopicSet,
+    /// Topics whose deletion the name cluster listed as pending in its last answer. They take no message even after the
+    /// deletion, because this broker's next process, or the next master, would delete them again.
+    pub(crate) listed_deletions: TopicSet,
     /// Why pending changes failed at the last catch-up, by topic. A failure that repeats is logged once.
     pub(crate) failed_changes: Mutex<BTreeMap<String, String>>,
     /// Locked while changes of topics are asked for and made. The value is the time at which the last catch-up began.
@@ -96,6 +99,7 @@ impl NameCluster {
             lease: watch::Sender::default().subscribe(),
             unconfirmed: TopicSet::default(),
             being_deleted: TopicSet::default(),
+            listed_deletions: TopicSet::default(),
             failed_changes: Mutex::default(),
             catching_up: AsyncMutex::default(),
             caught_up_in: AtomicU64::new(NEVER),
@@ -205,7 +209,10 @@ impl NameCluster {
         };
         let listed = asked.ok().map(|answer| {
             let rows = answer.value.unwrap_or_default().values.into_iter();
-            (answer.freshness.cluster.unwrap_or_default(), rows.filter_map(todo).collect())
+            let todos: BTreeMap<_, _> = rows.filter_map(todo).collect();
+            let deleted = todos.keys().filter(|topic| todos[*topic].delete.is_some());
+            self.listed_deletions.change(|topics| *topics = deleted.cloned().collect());
+            (answer.freshness.cluster.unwrap_or_default(), todos)
         });
         PendingTopicChanges { listed, began, epoch, _asked_at: asked_at }
     }
@@ -279,7 +286,7 @@ impl TopicSet {
         }
     }
 
-    fn change(&self, change: impl FnOnce(&mut BTreeSet<String>) -> bool) {
+    fn change<T>(&self, change: impl FnOnce(&mut BTreeSet<String>) -> T) {
         let mut topics = self.topics.write();
         change(&mut topics);
         self.count.store(topics.len(), Ordering::Release);

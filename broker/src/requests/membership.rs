@@ -40,7 +40,10 @@ impl Service {
         for data in &beat.consumer_data_set {
             let group = self.groups.ensure(&data.group_name).await?;
             let queues = u32::try_from(group.retry_queue_nums).unwrap_or_default();
-            self.ensure_topic(&format!("{RETRY_PREFIX}{}", data.group_name), queues).await?;
+            let topic = format!("{RETRY_PREFIX}{}", data.group_name);
+            if !self.name_cluster.listed_deletions.has(&topic) {
+                self.ensure_topic(&topic, queues).await?;
+            }
         }
         let shown = ClientConnection {
             client_addr: connection.peer().to_string(),

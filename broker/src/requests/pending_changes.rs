@@ -9,13 +9,15 @@ use signpost_remoting::response;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use crate::name_cluster::{PendingTopicChanges, RouteAnswer};
+use crate::name_cluster::{CONFIRM_TIMEOUT, PendingTopicChanges, RouteAnswer};
 use crate::refused::Refused;
 use crate::service::Service;
 use crate::topic_changes::LogPosition;
 
 /// The pause between two requests for pending changes.
 const ASK_EVERY: Duration = Duration::from_secs(1);
+/// The pause between those requests while a caller waits for a deletion to be confirmed.
+const ASK_AGAIN_AFTER: Duration = Duration::from_millis(50);
 
 impl Service {
     /// Fetches and applies this broker's pending topic changes, until the token is cancelled. Usually a replica has
@@ -53,18 +55,42 @@ impl Service {
         let names = &self.name_cluster;
         // If the broker gets a new epoch during the first attempt, it must ask once more.
         for _ in 0..2 {
-            let came = Instant::now();
-            let last_begun = names.catching_up.lock().await;
-            // All sends that wait share the next request.
-            if names.may_have_missed_changes() && last_begun.is_none_or(|begun| begun < came) {
-                self.make_all_changes(names.fetch_pending_changes(last_begun).await).await;
-            }
+            self.ask_for_changes_if(|| names.may_have_missed_changes()).await;
             if !(names.may_have_missed_changes() && names.holds_lease()) {
                 return Ok(());
             }
         }
         let text = "the broker has just registered, and the name cluster cannot say now which of its topics were deleted; retry";
         Err(Refused::new(response::SERVICE_NOT_AVAILABLE, text))
+    }
+
+    /// Waits until the name cluster has seen that this topic was deleted here, if it lists that deletion.
+    pub(super) async fn wait_until_deletion_is_confirmed(
+        &self,
+        topic: &str,
+    ) -> Result<(), Refused> {
+        let is_listed = || self.name_cluster.listed_deletions.has(topic);
+        let until = Instant::now() + CONFIRM_TIMEOUT;
+        while is_listed() {
+            if Instant::now() >= until {
+                let text = format!(
+                    "topic[{topic}] was deleted, and the name cluster has not confirmed that yet; retry"
+                );
+                return Err(Refused::new(response::SERVICE_NOT_AVAILABLE, text));
+            }
+            sleep(ASK_AGAIN_AFTER).await;
+            self.ask_for_changes_if(is_listed).await;
+        }
+        Ok(())
+    }
+
+    /// Fetches and makes the pending changes. All callers that wait share the next request.
+    async fn ask_for_changes_if(&self, is_needed: impl Fn() -> bool) {
+        let came = Instant::now();
+        let last_begun = self.name_cluster.catching_up.lock().await;
+        if is_needed() && last_begun.is_none_or(|begun| begun < came) {
+            self.make_all_changes(self.name_cluster.fetch_pending_changes(last_begun).await).await;
+        }
     }
 
     async fn make_all_changes(&self, mut pending: PendingTopicChanges<'_>) {

@@ -50,6 +50,7 @@ impl Service {
             && !is_retry(&send.header)
             && !self.name_cluster.unconfirmed.has(&send.header.topic)
             && !self.name_cluster.being_deleted.has(&send.header.topic)
+            && !self.name_cluster.listed_deletions.has(&send.header.topic)
         {
             return Ok(Reply::Later(Box::pin(self.store_send(connection, send, &topic)?)));
         }
@@ -80,12 +81,17 @@ impl Service {
             self.catch_up().await?;
         }
         self.wait_for_deletion(&send.header.topic).await?;
+        // The name cluster must see that the topic is gone before a send creates it again.
+        if self.config.auto_create_topics {
+            self.wait_until_deletion_is_confirmed(&send.header.topic).await?;
+        }
         let known = self.topics.get(&send.header.topic);
         let mut topic = match known.filter(|topic| has_queue(topic, send.header.queue_id)) {
             Some(topic) => topic,
             None => self.find_topic(&send.header).await?,
         };
         self.name_cluster.wait_until_routed(&send.header.topic).await?;
+        self.wait_until_deletion_is_confirmed(&send.header.topic).await?;
         if is_retry(&send.header) {
             for message in &mut send.messages {
                 self.divert_retry(send.header.max_reconsume_times, message).await?;

@@ -72,6 +72,7 @@ impl Service {
             properties::set(text, properties::DELAY, &level.to_string());
             let queues = u32::try_from(group.retry_queue_nums).unwrap_or_default();
             message.topic = format!("{RETRY_PREFIX}{}", header.group);
+            self.wait_until_deletion_is_confirmed(&message.topic).await?;
             let topic = self.ensure_topic(&message.topic, queues).await?;
             check_writable(&message.topic, &topic)?;
             message.queue_id = self.choose_queue(&topic);
@@ -92,6 +93,7 @@ impl Service {
         message: &mut StoredMessage,
     ) -> Result<(), Refused> {
         message.topic = format!("{DEAD_LETTER_PREFIX}{group}");
+        self.wait_until_deletion_is_confirmed(&message.topic).await?;
         let topic = self.ensure_topic(&message.topic, DEAD_LETTER_QUEUES).await?;
         message.queue_id = self.choose_queue(&topic);
         message.properties = properties::without(&message.properties, properties::DELAY);

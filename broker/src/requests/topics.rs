@@ -106,7 +106,11 @@ impl Service {
         };
         let attributes = TopicAttributesHeader::from_ext(&request.ext)?.attributes;
         let attributes = attributes.unwrap_or_default();
-        self.set_topic(&header.topic, topic, &attributes, LogPosition::of(&request.ext)).await?;
+        let position = LogPosition::of(&request.ext);
+        if position.is_none() {
+            self.wait_until_deletion_is_confirmed(&header.topic).await?;
+        }
+        self.set_topic(&header.topic, topic, &attributes, position).await?;
         // As with a stock broker the topic is in the routes, if possible, before its creator gets the answer: whoever
         // deletes it next must know that this broker has it.
         if let Err(refused) = self.name_cluster.wait_until_routed(&header.topic).await {

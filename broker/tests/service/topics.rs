@@ -258,18 +258,23 @@ async fn until_created_anew(stage: &Stage) {
     assert_eq!(stage.consumer(&["T"]).await.pull("T", 0, 0).await.bodies(), ["new"]);
 }
 
-/// The broker deletes it again until that succeeds, and would delete messages that it has accepted meanwhile.
+/// The broker deletes it again until that succeeds. So does its next process, as long as the deletion is pending.
 #[tokio::test]
-async fn a_topic_whose_deletion_has_failed_takes_no_message() {
+async fn a_topic_whose_deletion_has_failed_or_is_pending_takes_no_message() {
     let (stage, obstacle) = failing_to_delete().await;
     stage.producer().store("U", 0, &["other topics are served"]).await;
     std::fs::remove_dir(obstacle).unwrap();
+    until_polled_twice(&stage).await;
+    let (client, fields) = (stage.producer(), topic_fields("T", "4", "6"));
+    let (sent, created) = tokio::join!(client.send("T", 0, "early"), client.call(17, &fields));
+    assert_eq!([sent.code, created.code], [response::SERVICE_NOT_AVAILABLE; 2]);
+    stage.names.asked.lock().routes.clear();
     until_created_anew(&stage).await;
 }
 
 /// The name cluster calls the broker first, and lists the deletion as pending only afterwards.
 #[tokio::test]
-async fn a_failed_deletion_that_is_not_listed_yet_blocks_the_topic() {
+async fn a_failed_deletion_that_is_not_listed_yet_blocks_the_topic_until_a_later_change() {
     let stage = Stage::start_knowing(Names::start().await, &["T"], &[]).await;
     let operator = stage.client("c");
     let earlier = at("3", &topic_fields("T", "4", "6"));
@@ -281,6 +286,8 @@ async fn a_failed_deletion_that_is_not_listed_yet_blocks_the_topic() {
     until_polled_twice(&stage).await;
     let refused = stage.producer().send("T", 0, "would be deleted").await;
     assert_eq!(refused.code, response::SERVICE_NOT_AVAILABLE, "{refused:?}");
+    assert_eq!(operator.call(17, &at("7", &topic_fields("T", "4", "6"))).await.code, 0);
+    stage.producer().store("T", 0, &["new"]).await;
 }
 
 #[tokio::test]
@@ -320,15 +327,5 @@ async fn until_polled_twice(stage: &Stage) {
 async fn a_failed_deletion_that_is_no_longer_pending_does_not_block_the_topic() {
     let (stage, _obstacle) = failing_to_delete().await;
     stage.names.asked.lock().routes.clear();
-    until_created_anew(&stage).await;
-}
-
-#[tokio::test]
-async fn a_failed_deletion_that_a_later_change_has_overtaken_does_not_block_the_topic() {
-    let (stage, _obstacle) = failing_to_delete().await;
-    // The pending deletion has index 5, and this name service does not name its cluster.
-    let position = [("signpostIndex", "7"), ("signpostCluster", "")];
-    let create = [&topic_fields("T", "4", "6")[..], &position].concat();
-    assert_eq!(stage.client("c").call(17, &create).await.code, 0);
     until_created_anew(&stage).await;
 }
