@@ -56,7 +56,7 @@ pub(crate) type FileHandle = Arc<dyn DiskFile>;
 pub(crate) trait DiskFile: FileExt + Send + Sync + 'static {
     /// Returns when everything that was written would survive a power cut.
     fn sync(&self) -> io::Result<()>;
-    /// Overwrites the file with zeros from a position on, and gives it this length.
+    /// Truncates the file at a position, and then extends it with zeros to this length. A crash may come between the two.
     fn clear(&self, position: u64, bytes: u64) -> io::Result<()>;
     /// Drops the file from the page cache, so that further reads see what is on the disk. After a failed sync the cache
     /// may hold data that never reached the disk. Data that was written and not synced yet may stay in the cache.

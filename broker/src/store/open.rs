@@ -23,7 +23,7 @@ use super::read::Reader;
 use super::recovery::{Refusal, first_offset, replay, require_message_at};
 use super::replica_file::ReplicaFile;
 use super::retention::{AGES_FILE, Ages, Retention};
-use super::segment::{self, create, cut_log};
+use super::segment::{self, Segment, create, cut_log};
 use super::writer::{OpenBatch, Writer, WriterRole};
 use super::{IoContext, LOG_DIRECTORY, OnMessage, Store, StoreError, io_error};
 use crate::durable;
@@ -107,11 +107,23 @@ impl Store {
         let replayed = replay(&*disk, options.log_id, log_min, from, &mut on_batch)?;
         let end = replayed.end;
         derived.queues.write().log_end = end;
+        // A crash in the middle of a cut leaves a file that ends with the log, as a full segment does, but without a blank.
+        let is_unfinished = |segment: &Segment| {
+            let whole =
+                || replay(&*disk, options.log_id, log_min, segment.start, &mut |_, _| Ok(()));
+            end < segment.end()
+                || segment.bytes == 0
+                || whole().is_ok_and(|all| all.is_unfinished && all.end == end)
+        };
         let segment = match replayed.last {
-            Some(segment) if end < segment.end() || segment.bytes == 0 => segment
+            Some(segment) if is_unfinished(&segment) => segment
                 .prepare(end, replayed.torn, options.segment_bytes)
                 .context("cut the torn tail")?,
-            _ => create(&*disk, end, options.segment_bytes)?,
+            last => match (create(&*disk, end, options.segment_bytes), last) {
+                // Consumers and retention need no new segment. The writer tries again with each append.
+                (Err(StoreError::Full(_)), Some(full)) => full,
+                (created, _) => created?,
+            },
         };
         if replayed.torn {
             let cut = replayed.cut_messages;

@@ -33,9 +33,12 @@ pub(super) enum Refusal {
 }
 
 /// What a replay found.
+#[derive(Default)]
 pub(super) struct Replayed {
     /// Offset at which the next record will lie.
     pub(super) end: u64,
+    /// Whether the scan of the last segment stopped before it reached a blank.
+    pub(super) is_unfinished: bool,
     /// The number of messages that were cut off, because their batch was never acknowledged as synced.
     pub(super) cut_messages: u64,
     /// The segment that is written next; none in an empty directory.
@@ -67,7 +70,7 @@ pub(super) fn replay(
         let reason = "the segments before it are missing".to_owned();
         return Err(damaged(*start, log_min, reason));
     }
-    let mut replayed = Replayed { end: log_min, cut_messages: 0, last: None, torn: false };
+    let mut replayed = Replayed { end: log_min, ..Replayed::default() };
     for (position, &(start, bytes)) in files.iter().enumerate() {
         let next = files.get(position + 1).map(|(start, _)| *start);
         if next.is_some_and(|next| next != start + bytes) {
@@ -93,7 +96,7 @@ pub(super) fn replay(
             trusted_to: trusted_to.map(|offset| if next.is_some() { u64::MAX } else { offset }),
         };
         let stopped = scan.run(on_batch)?;
-        replayed.end = scan.batch_start;
+        (replayed.end, replayed.is_unfinished) = (scan.batch_start, stopped.is_some());
         if let Some(reason) = stopped {
             if next.is_some() {
                 return Err(damaged(start, scan.batch_start, reason));
@@ -210,7 +213,7 @@ impl Scan<'_> {
         Ok(())
     }
 
-    /// Whether anything but zeros follows the end of the log, which ends for this reason. It searches as long as there is,
+    /// Whether anything but zeros follows the end of the log, which ends for this reason. It scans while it finds data,
     /// and then as far as a batch could reach. It fails if a commit mark proves that the log was synced beyond its end.
     fn is_torn(&mut self, reason: &str) -> Result<bool, StoreError> {
         let (segment, end) = (self.segment, self.batch_start);

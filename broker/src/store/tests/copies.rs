@@ -82,6 +82,7 @@ impl MasterLog {
             self.copy_to(&slave, &mut reported).await.unwrap();
             self.assert_equals(&slave);
             slave.close();
+            read_all_on(&disk, SLAVE.log_id).expect("a rebuild could read the whole log");
             if is_done {
                 return assert!(operations > 10, "the copy has done next to nothing");
             }

@@ -131,6 +131,19 @@ async fn a_filling_disk_takes_the_oldest_segments_and_then_refuses() {
 }
 
 #[tokio::test]
+async fn a_store_without_room_for_its_next_segment_still_starts() {
+    let (disk, store) = filled(SMALL_FILES, 1).await;
+    disk.state().room_bytes = Some(1 << 30);
+    while append(&store, 0).await.is_ok() {}
+    store.close();
+    let (store, _) = open(&disk, SMALL_FILES);
+    assert_eq!(read_queue(&store.reader(), 0, ALL).status, Status::Found);
+    disk.state().room_bytes = None;
+    send(&store, [7]).await;
+    assert_eq!(kept(&disk).last(), Some(&7));
+}
+
+#[tokio::test]
 async fn a_reader_meets_old_messages_going() {
     let (_disk, store) = filled(SMALL_FILES, 200).await;
     let reader = store.reader();
