@@ -78,8 +78,14 @@ impl NameService {
                         controller.news.notify_one();
                     }
                 }
+                // The tables show a return that was missed. A missed stop is seen when the connections close.
+                Ok(Ok(None) | Err(RecvError::Lagged(_))) => {
+                    for live in self.published.load().tables.registrations() {
+                        let (name, address) = (&live.key.name, &live.address);
+                        controller.heartbeats.lock().set_unregistered(name, address, None);
+                    }
+                }
                 Ok(Err(RecvError::Closed)) => return,
-                // A stop that is missed here is seen when the connections close.
                 _ => {}
             }
             if now >= swept + SWEEP_INTERVAL {

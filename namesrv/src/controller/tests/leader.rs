@@ -127,3 +127,17 @@ async fn an_election_that_was_decided_in_an_earlier_term_is_refused() {
     sleep(5 * SECOND).await;
     assert_eq!(scene.tables().group("a").unwrap().master(), Some(1));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_member_whose_return_is_learned_from_a_snapshot_is_not_stopping() {
+    let (scene, other) = (lone_leader_of_a_pair(), lone_leader_of_a_pair());
+    sleep(SECOND).await;
+    let (heartbeats, now) = (&scene.service.controller.heartbeats, scene.service.controller.now());
+    heartbeats.lock().set_unregistered("a", "a-2:10911", Some(now));
+    let mut slave = Register { address: "a-2:10911".into(), ..registration("a", 1, &[]) };
+    slave.key.id = 2;
+    other.log.apply(RouteCommand::Register(slave));
+    scene.log.install_snapshot_of(&other.log);
+    sleep(SECOND).await;
+    assert!(heartbeats.lock().of("a", now).all(|heard| !heard.is_stopping));
+}
