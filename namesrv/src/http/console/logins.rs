@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 use super::layout::Page;
 use super::page_request::PageRequest;
-use super::{LOGIN, guards};
+use super::{LOGIN, PATHS, Target, guards};
 use crate::access::{Identity, token_hash};
 use crate::http::ApiState;
 use crate::http::request::holder_of_token;
@@ -167,10 +167,11 @@ pub(super) fn log_out(request: &PageRequest) -> Response {
     replace_login(request, None, "/")
 }
 
-/// Where the visitor goes after the login. It is always a path of this console.
+/// Where the visitor goes after the login. It is always a page of this console.
 fn next(request: &PageRequest) -> &str {
     let next = request.fields.text("next");
     let path = next.split('?').next().unwrap_or_default();
-    let is_ours = super::paths().any(|known| known == path) && path != LOGIN;
-    if is_ours && next.bytes().all(|byte| byte.is_ascii_graphic()) { next } else { "/" }
+    let row = PATHS.into_iter().find(|(known, ..)| *known == path);
+    let is_page = matches!(row, Some((_, Target::Page(_) | Target::Action(_), _)));
+    if is_page && next.bytes().all(|byte| byte.is_ascii_graphic()) { next } else { "/" }
 }

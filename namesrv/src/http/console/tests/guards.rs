@@ -60,9 +60,14 @@ async fn a_login_is_a_strict_cookie_and_leads_only_to_our_own_pages() {
     assert!(cookie.starts_with("__Host-") && cookie.ends_with("; Secure"), "{cookie}");
     let proxied = proxied.with("cookie", cookie.split(';').next().expect("one"));
     assert!(is_logged_in(&scene, &proxied).await);
-    for next in
-        ["https://evil.example", "//evil.example", "/\\evil.example", "/?\r\nx: y", "/v1/backup"]
-    {
+    for next in [
+        "https://evil.example",
+        "//evil.example",
+        "/\\evil.example",
+        "/?\r\nx: y",
+        "/v1/backup",
+        LOGOUT,
+    ] {
         assert_eq!(log_in(&Browser::new(), TOKEN, next).await.header("location"), "/", "{next}");
     }
     for (host, status) in [
