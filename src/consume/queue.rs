@@ -190,7 +190,8 @@ impl QueueReader {
 
     /// Passes a message on if it has a wanted tag. Brokers compare only the hashes of tags.
     async fn show(&self, queue: &Queue, message: &StoredMessage) {
-        let mut tags = self.tags.as_deref().unwrap_or(SUBSCRIBE_ALL).split("||").map(str::trim);
+        let named = self.tags.as_deref().filter(|tags| !tags.trim().is_empty());
+        let mut tags = named.unwrap_or(SUBSCRIBE_ALL).split("||").map(str::trim);
         if tags.any(|tag| tag == SUBSCRIBE_ALL || Some(tag) == message.property(properties::TAGS)) {
             // The callers end when the channel is closed.
             let _ = self.messages.send(ShownMessage::of(message, &queue.broker)).await;
