@@ -14,7 +14,6 @@ use futures_util::future::join_all;
 use itertools::Itertools as _;
 use signpost_client::ReadMode;
 use signpost_remoting::{Client, ClientOptions, DialTls, RemotingCommand, request, response};
-use signpost_testkit::needs;
 use signpost_testkit::requests::command;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, sleep};
@@ -69,10 +68,7 @@ async fn refuses(client: &Client, broker: SocketAddr, words: &str) -> i32 {
 
 #[tokio::test]
 async fn masters_are_killed_stopped_and_frozen_under_load_and_nothing_is_lost() {
-    let mut causes = vec!["gone"];
-    if needs::is_long() {
-        causes.extend(["stopped", "gone", "silent"]);
-    }
+    let causes = ["gone", "stopped", "gone", "silent"];
     let (cluster, mut master, mut slave) = pair("").await;
     let (names, client) = (cluster.client(), client());
     let (next, acknowledged) = (Cell::new(0), RefCell::new(Vec::<(String, SocketAddr)>::new()));
