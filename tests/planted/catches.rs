@@ -31,7 +31,7 @@ const fn cluster(name: &'static str, says: &'static str) -> Option<Test> {
     test("cluster", name, says)
 }
 
-/// The test that fails with a bug. `None` stands for a seed of the simulation: `tests/simulation/main.rs` says which
+/// The test that fails with a bug. `None` stands for a seed of the simulation: `tests/simulation/seeds.rs` says which
 /// checkers count.
 const fn by(bug: Bug) -> Option<Test> {
     match bug {

@@ -4,7 +4,7 @@
 //! ```text
 //! cargo test --workspace --locked --test planted -- --nocapture     the table
 //! SIGNPOST_PLANTED=late-put-wins cargo test --test cluster late_writes
-//! SIGNPOST_PLANTED=late-put-wins SIGNPOST_SEED=1 cargo test --test simulation
+//! SIGNPOST_PLANTED=late-put-wins SIGNPOST_SEED=1 cargo test --workspace --test simulation
 //! ```
 //!
 //! `catches.rs` lists which test must catch which bug, and the run prints the same as a table.

@@ -42,7 +42,7 @@ impl fmt::Display for Report {
             write!(formatter, "\n  VIOLATION ({check}): {text}")?;
         }
         if !self.violations.is_empty() {
-            let command = "cargo test --test simulation seeds -- --nocapture";
+            let command = "cargo test --workspace --test simulation seeds -- --nocapture";
             write!(formatter, "\n  again: {SEED}={} {command}", self.seed)?;
         }
         Ok(())

@@ -4,15 +4,15 @@
 //! end of each run, 10) are checked.
 //!
 //! ```text
-//! cargo test --test simulation                             8 seeds, each in its own process
-//! cargo long-tests seeds                                   128 seeds, and what they must have covered
-//! SIGNPOST_SEEDS=1..5001 cargo test --test simulation      others; this is the long run
-//! SIGNPOST_SEED=7 cargo test --test simulation             one; RUST_LOG=info shows its logs,
-//!                                                          SIGNPOST_HISTORY=FILE keeps its history
-//! SIGNPOST_ACCESS=enforced cargo test --test simulation    with access control in all seeds; or `open`
-//! cargo test --test simulation -- repeats                  is a seed the same each time?
-//! cargo test --test simulation -- planted                  do the checks detect bugs?
-//! cargo test -p signpost-chaos                             the checkers' own tests
+//! cargo test --workspace --test simulation                             8 seeds, each in its own process
+//! cargo long-tests seeds                                               128 seeds, and what they must have covered
+//! SIGNPOST_SEEDS=1..5001 cargo test --workspace --test simulation      others; this is the long run
+//! SIGNPOST_SEED=7 cargo test --workspace --test simulation             one; RUST_LOG=info shows its logs,
+//!                                                                      SIGNPOST_HISTORY=FILE keeps its history
+//! SIGNPOST_ACCESS=enforced cargo test --workspace --test simulation    with access control in all seeds; or `open`
+//! cargo test --workspace --test simulation -- repeats                  is a seed the same each time?
+//! cargo test --workspace --test simulation -- planted                  do the checks detect bugs?
+//! cargo test -p signpost-chaos                                         the checkers' own tests
 //! ```
 //!
 //! A seed takes 3 to 8 CPU seconds in a debug build, depending on the machine, and a quarter of that in a
