@@ -75,7 +75,7 @@ pub(super) struct MasterLink<'a> {
 }
 
 impl<'a> MasterLink<'a> {
-    /// Connects, and makes the log a beginning of the master's.
+    /// Connects, and cuts the log to a prefix of the master's.
     pub(super) async fn open(
         service: &'a Arc<Service>,
         replication: &'a Replication,
@@ -178,7 +178,7 @@ impl<'a> MasterLink<'a> {
         let (store, reader) = (&self.service.store, &self.service.reader);
         loop {
             if self.offset != reader.written() {
-                // Its log begins later than this one ends.
+                // The master's log begins after the end of this slave's log.
                 tracing::warn!(
                     offset = self.offset,
                     "the master has removed what comes next: beginning anew"

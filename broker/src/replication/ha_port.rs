@@ -36,7 +36,7 @@ pub(super) async fn serve(
     let mut connections = JoinSet::new();
     for number in 0_u64.. {
         let Ok((stream, peer)) = listener.accept().await else {
-            // No file may be left for it.
+            // The process may have run out of file descriptors.
             sleep(Duration::from_millis(100)).await;
             continue;
         };

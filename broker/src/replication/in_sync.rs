@@ -17,7 +17,7 @@ pub(super) struct Rules {
     pub(super) is_sync: bool,
     /// The set is never made smaller than this, and with fewer members that keep up messages are refused.
     pub(super) min: usize,
-    /// A slave that has not got within this time what the master had does not keep up.
+    /// A slave lags if it needs longer than this to copy what the master has written.
     pub(super) lag_max: Duration,
 }
 

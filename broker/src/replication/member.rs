@@ -119,7 +119,7 @@ impl Member {
         }
     }
 
-    /// Ends the role, and returns the registration that is to be removed. A slave that is in sync stays so.
+    /// Ends the role, and returns the registration that is to be removed. A master first waits for its in-sync slaves.
     pub(crate) async fn leave(mut self, service: &Service) -> Option<LeaseKeeper> {
         if self.controller.replication.mastership().is_some() {
             let (end, mut confirmations) =
@@ -243,7 +243,7 @@ impl Member {
         spawn_blocking(move || data_dir.next_incarnation(clock::wall_ms().unsigned_abs())).await?
     }
 
-    /// The controller has checked that no other process is this member, so what one has left behind is taken over.
+    /// The controller has checked that no other process is this member, so this process takes over any earlier registration.
     fn register(&self, id: u64, registration: Registration, incarnation: u64) -> LeaseKeeper {
         let ControllerLink { client, data_dir, .. } = &*self.controller;
         let identity = BrokerIdentity { id, ..data_dir.broker() };

@@ -19,7 +19,7 @@ const REPLICA_FILE: &str = "replica";
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct ReplicaFile {
-    /// Each is written before the first of its records.
+    /// Each is saved here before its first record is written.
     pub(super) epochs: Epochs,
     /// The log is synced up to this offset at least. So a record before it is whole, however it looks, and a log that
     /// ends before it is damaged.

@@ -61,7 +61,7 @@ impl Ages {
     /// Notes all segments that are full now. Returns whether anything has changed.
     pub(super) fn note(&mut self, full: &[u64], now_ms: i64) -> bool {
         let before = self.clone();
-        // If a segment was noted at a later time than now, the count of time has lost something since.
+        // If a segment was noted at a later time than now, the broker's clock has lost time in a reboot.
         let noted = |end: &u64| before.full_ms.get(end).map_or(now_ms, |then| now_ms.min(*then));
         self.full_ms = full.iter().map(|end| (*end, noted(end))).collect();
         *self != before

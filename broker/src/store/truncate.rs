@@ -79,7 +79,7 @@ impl Writer {
         let emptied = self.in_checkpointer(move |derived| {
             let emptied = || {
                 derived.clear(offset)?;
-                // The last one goes first, so that what is left after a crash is a log.
+                // The last one goes first, so that a crash leaves a valid prefix of the log.
                 let mut last_first = derived.files.disk.list(LOG_DIRECTORY)?.into_iter().rev();
                 last_first.try_for_each(|(start, _)| derived.files.remove(LOG_DIRECTORY, start))
             };
@@ -124,7 +124,7 @@ impl Writer {
 impl Derived {
     fn rebuild_up_to(&self, end: u64) -> Result<(), StoreError> {
         let log_min = self.queues.read().log_min;
-        // A slave cannot write into the log where the queues end whose messages it has removed. The cut may leave any
+        // A slave cannot append records that keep the end offsets of its expired queues. The cut may leave any
         // queue without messages, so each one keeps its first offset.
         let first = |(topic, id, queue): (&String, _, &Queue)| (topic.clone(), id, queue.min);
         let firsts: Vec<_> = self.queues.read().all().map(first).collect();
