@@ -74,6 +74,14 @@ pub struct Route {
     pub queue_datas: Vec<QueueData>,
 }
 
+impl Route {
+    /// The address of a broker's master, if it has one.
+    #[must_use]
+    pub fn master_of(&self, broker: &str) -> Option<&str> {
+        self.broker_datas.iter().find(|known| known.broker_name == broker)?.master()
+    }
+}
+
 /// Answer to `GET /v1/routes?topics=…`. All routes are read at one log index.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]

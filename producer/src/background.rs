@@ -15,7 +15,6 @@ use tokio_util::sync::CancellationToken;
 
 use crate::brokers::Brokers;
 use crate::faults::{Detector, FaultTable};
-use crate::queues::master;
 
 /// How long a broker may take over a heartbeat (RocketMQ `mqClientApiTimeout`).
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -110,5 +109,5 @@ fn masters(table: &RouteTable) -> BTreeSet<Arc<str>> {
 /// Any topic that this broker serves, and the address of the broker's master.
 fn any_topic_of<'a>(table: &'a RouteTable, broker: &str) -> Option<(&'a str, &'a str)> {
     let mut routes = table.routes.iter();
-    routes.find_map(|(topic, route)| Some((topic.as_str(), master(route.as_ref()?, broker)?)))
+    routes.find_map(|(topic, route)| Some((topic.as_str(), route.as_ref()?.master_of(broker)?)))
 }

@@ -71,7 +71,7 @@ impl TopicQueues {
         let broker = |entry: &str| {
             let (name, queues) = entry.trim().split_once(':')?;
             let count = queues.parse().ok().filter(|n| (1..=ORDER_QUEUES_MAX).contains(n))?;
-            let (broker_name, address) = (name.to_owned(), master(route, name).map(Arc::from));
+            let (broker_name, address) = (name.to_owned(), route.master_of(name).map(Arc::from));
             Some(BrokerQueues { broker_name, address, count })
         };
         Self { brokers: conf.split(';').filter_map(broker).collect() }
@@ -89,7 +89,7 @@ impl TopicQueues {
             route.queue_datas.iter().filter(|data| data.is_writable()).collect();
         datas.sort_by(|a, b| a.broker_name.cmp(&b.broker_name));
         let broker = |data: &&QueueData| {
-            let address = Some(master(route, &data.broker_name)?.into());
+            let address = Some(route.master_of(&data.broker_name)?.into());
             let (broker_name, count) = (data.broker_name.clone(), count(data));
             (count > 0).then_some(BrokerQueues { broker_name, address, count })
         };
@@ -191,11 +191,6 @@ fn queue_at<'a>(
         }
     }
     None
-}
-
-/// The address of a broker's master.
-pub(crate) fn master<'r>(route: &'r Route, name: &str) -> Option<&'r str> {
-    route.broker_datas.iter().find(|known| known.broker_name == name)?.master()
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@
 //! | module | holds |
 //! | --- | --- |
 //! | [`command`] | [`RemotingCommand`], the content of a frame; [`ext`] its named fields, [`language`] the sender's language |
-//! | [`code`] | request and response codes |
+//! | [`code`], [`perm`] | request and response codes; the permission bits of topics |
 //! | [`frame`] | reads and writes frames: length, header (JSON or binary), body |
 //! | [`send`], [`pull`] | the typed headers of sending (codes 10, 310, 320) and pulling (11) messages |
 //! | [`broker`], [`namesrv`] | the typed headers of all other requests to brokers and to name servers |
@@ -41,6 +41,7 @@ pub mod message;
 pub mod namesrv;
 pub mod networks;
 mod other_protocol;
+pub mod perm;
 pub mod prepared;
 pub mod proxy;
 pub mod pull;

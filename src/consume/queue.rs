@@ -20,7 +20,7 @@ use signpost_remoting::pull::{PullHeader, PullResponse, sys_flag};
 use signpost_remoting::response::{
     PULL_NOT_FOUND, PULL_OFFSET_MOVED, PULL_RETRY_IMMEDIATELY, SUCCESS,
 };
-use signpost_remoting::{Client, ExtFields, RemotingCommand, request};
+use signpost_remoting::{Client, ExtFields, RemotingCommand, perm, request};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -43,9 +43,6 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 /// Before a broker is asked again that had nothing or did not answer.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// RocketMQ's `PermName.PERM_READ`.
-const PERM_READ: u32 = 4;
-
 /// A queue, and where its master is, if it has one.
 #[derive(Debug, Clone)]
 pub(super) struct Queue {
@@ -58,10 +55,8 @@ pub(super) struct Queue {
 /// The readable queues. Those of a broker without a master count too, so that it is not left out silently.
 pub(super) fn readable(topic: &str, route: &Route) -> Vec<Queue> {
     let mut queues = Vec::new();
-    for data in route.queue_datas.iter().filter(|data| data.perm & PERM_READ != 0) {
-        let mut brokers = route.broker_datas.iter();
-        let broker = brokers.find(|broker| broker.broker_name == data.broker_name);
-        let address = broker.and_then(|broker| broker.master());
+    for data in route.queue_datas.iter().filter(|data| data.perm & perm::READ != 0) {
+        let address = route.master_of(&data.broker_name);
         queues.extend((0..data.read_queue_nums).map(|id| Queue {
             topic: topic.to_owned(),
             broker: data.broker_name.clone(),

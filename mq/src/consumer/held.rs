@@ -46,8 +46,7 @@ impl Shared {
     /// The address of the queue's master, as the routes have it now.
     pub(super) fn master(&self, queue: &MessageQueue) -> Option<String> {
         let table = self.routes.routes();
-        let mut brokers = table.routes.get(&queue.topic)?.as_ref()?.broker_datas.iter();
-        Some(brokers.find(|one| one.broker_name == queue.broker_name)?.master()?.to_owned())
+        table.routes.get(&queue.topic)?.as_ref()?.master_of(&queue.broker_name).map(str::to_owned)
     }
 
     pub(super) fn queues(&self) -> Vec<Arc<HeldQueue>> {

@@ -4,14 +4,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use signpost_api::{Explanation, Finding};
+use signpost_remoting::perm::{READ, WRITE};
 
 use super::shown;
 use crate::routes::command::{AccessMode, QueueConfig};
-use crate::routes::{Action, Drain, Event, RouteTables, WRITE, span};
+use crate::routes::{Action, Drain, Event, RouteTables, span};
 use crate::topics::pending;
-
-/// The read bit of RocketMQ's `PermName`.
-const READ: u32 = 4;
 
 /// How many findings an answer has at most.
 pub(crate) const FINDINGS_MAX: usize = 100;

@@ -5,15 +5,13 @@
 use std::collections::BTreeMap;
 
 use signpost_raft::machine::Index;
+pub(crate) use signpost_remoting::perm::WRITE;
 
 use super::command::{BrokerName, QueueConfig, Refusal, RouteOutcome};
 use super::early::EarlyTables;
 use super::pace::Pace;
 use super::row::{Name, QueueRow};
 use super::tables::RouteTables;
-
-/// The write bit of RocketMQ's `PermName`.
-pub(crate) const WRITE: u32 = 2;
 
 /// Restoring the write permission sets this: read and write. As in RocketMQ, an inherit bit is lost.
 const READ_WRITE: u32 = 6;

@@ -6,8 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// RocketMQ's permission to read.
-const READ: u32 = 4;
+use signpost_remoting::perm::READ;
 
 /// How a topic stands in a route, and in a broker's own table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, serde::Deserialize)]
