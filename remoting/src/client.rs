@@ -159,10 +159,7 @@ impl Client {
         address: &str,
         deadline: Instant,
     ) -> Result<Connection, InvokeError> {
-        if self.shared.closed.token().is_cancelled() {
-            return Err(InvokeError::NotSent(Cause::Closed));
-        }
-        loop {
+        while !self.shared.closed.token().is_cancelled() {
             match timeout_at(deadline, self.connecting(address)).await {
                 // It may have ended while nobody waited for it.
                 Ok(Ok(connection)) if connection.is_closed() => continue,
@@ -171,6 +168,7 @@ impl Client {
                 Err(_elapsed) => return Err(InvokeError::NotSent(Cause::TimedOut)),
             }
         }
+        Err(InvokeError::NotSent(Cause::Closed))
     }
 
     /// Closes all connections. Later requests fail.

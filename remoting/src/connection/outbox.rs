@@ -55,7 +55,8 @@ impl Outbox {
                 }
             }
         }
-        if self.bytes.capacity() > KEPT_BYTES {
+        // After partial writes, `capacity` tells only what is left of the allocation.
+        if self.bytes.try_reclaim(KEPT_BYTES + 1) {
             self.bytes = BytesMut::new();
         }
         self.must_flush = Pin::new(io).poll_flush(cx)?.is_pending();

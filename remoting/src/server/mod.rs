@@ -151,12 +151,16 @@ pub async fn serve<L: Listener>(
 }
 
 /// Serves the connections in plain text of a port that speaks TLS alone. Stock programs can show this answer, but not
-/// why a connection was closed. The port's own handler is asked for nothing but its advice.
+/// why a connection was closed. The port's own handler sees no request, but learns of the connection's end.
 struct RefusePlainText(Arc<dyn Handler>);
 
 impl Handler for RefusePlainText {
     fn advice_for_http(&self) -> String {
         self.0.advice_for_http()
+    }
+
+    fn ended(&self, connection: &Connection, ended: &connection::Ended) {
+        self.0.ended(connection, ended);
     }
 
     fn request(&self, _connection: &Connection, _request: RemotingCommand) -> Reply {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{FutureExt as _, join, join_all};
 use signpost_remoting::client::Dial;
 use signpost_remoting::connection::{Cause, CloseReason};
 use signpost_remoting::{Client, ClientOptions, InvokeError, RemotingCommand, Reply, response};
@@ -201,4 +201,11 @@ async fn a_closed_client_closes_its_connections_and_refuses_calls() {
     let error = client.invoke(BROKER, request(1, 0), SECOND).await.unwrap_err();
     assert!(matches!(error, InvokeError::NotSent(Cause::Closed)), "{error}");
     tokio::time::timeout(SECOND, server.next_end()).await.unwrap();
+    // The same while it dials.
+    let fast = server.at.client_options().dial;
+    let dial: Dial = Arc::new(move |to| Box::pin(join(fast(to), sleep(SECOND)).map(|both| both.0)));
+    let client = Client::new(ClientOptions { dial, ..ClientOptions::default() });
+    let call = client.invoke(BROKER, request(1, 0), 9 * SECOND);
+    let (called, ()) = join(call, async { client.close() }).await;
+    assert!(matches!(called, Err(InvokeError::NotSent(Cause::Closed))), "{called:?}");
 }

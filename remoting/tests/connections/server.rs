@@ -357,8 +357,7 @@ async fn requests_that_were_not_begun_count_too() {
     sleep(SECOND).await;
     drop(raw);
     server.shut_down().await;
-    let ended = server.next_end().await;
-    assert!(!ended.is_clean_close_by_peer(), "{ended:?}");
+    assert_eq!(server.next_end().await.unanswered, 1);
 }
 
 #[tokio::test(start_paused = true)]

@@ -85,6 +85,8 @@ async fn a_port_speaks_what_it_is_told_to() {
                 assert!(answer.remark.expect("a reason").contains("TLS alone"));
             }
         }
+        drop(plain_client);
+        assert_eq!(server.next_end().await.last_answer_code, Some(answer.code));
         let answer = server.asked_by(&tls_client(&tls, DialTls::Always)).await;
         assert_eq!(answer.ok().map(|answer| answer.body), always.map(Into::into));
         let answer = server.asked_by(&tls_client(&tls, DialTls::WhereServed)).await;
