@@ -51,11 +51,12 @@ impl FromStr for BrokerPattern {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let part = |part: &str| (part != "*").then(|| part.to_owned());
+        let is_valid = |part: &str| part == "*" || !(part.is_empty() || part.contains('*'));
         match text.split_once('/') {
-            Some((cluster, name)) if !cluster.is_empty() && !name.is_empty() => {
+            Some((cluster, name)) if is_valid(cluster) && is_valid(name) => {
                 Ok(Self { cluster: part(cluster), name: part(name) })
             }
-            _ => Err("CLUSTER/BROKER, CLUSTER/* or */*".into()),
+            _ => Err("CLUSTER/BROKER, CLUSTER/* or */*, where * stands for a whole name".into()),
         }
     }
 }
@@ -157,7 +158,7 @@ mod tests {
         }
         let all: BrokerPattern = "*/*".parse().expect("all");
         assert!(all.holds(Some("C"), "a") && all.holds(None, "a"));
-        for wrong in ["", "a", "/", "C/", "/a"] {
+        for wrong in ["", "a", "/", "C/", "/a", "C/broker-*", "C*/a"] {
             wrong.parse::<BrokerPattern>().expect_err(wrong);
         }
     }

@@ -7,7 +7,7 @@
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -24,11 +24,19 @@ const LINGER: Duration = Duration::from_secs(1);
 /// How long an answer may wait while the peer reads nothing.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// What a stream and the server of its requests tell each other.
+#[derive(Default)]
+pub(super) struct Traffic {
+    /// Counts the writes that have sent bytes.
+    pub(super) writes: AtomicU64,
+    /// The last request had a body and was refused, so the peer may still be sending.
+    pub(super) is_upload_refused: AtomicBool,
+}
+
 /// A stream whose writes fail with [`io::ErrorKind::TimedOut`] when they have made no progress for [`WRITE_TIMEOUT`].
 pub(super) struct PeerStream<Io> {
     io: Io,
-    /// Counts the writes that have sent bytes.
-    pub(super) writes: Arc<AtomicU64>,
+    traffic: Arc<Traffic>,
     /// Created for the first write that has to wait, and reused for later ones.
     timer: Option<Pin<Box<Sleep>>>,
     is_waiting: bool,
@@ -38,9 +46,8 @@ pub(super) struct PeerStream<Io> {
 }
 
 impl<Io: AsyncWrite + Unpin> PeerStream<Io> {
-    pub(super) fn new(io: Io) -> Self {
-        let writes = Arc::default();
-        Self { io, writes, timer: None, is_waiting: false, explanation: None, lingering: None }
+    pub(super) fn new(io: Io, traffic: Arc<Traffic>) -> Self {
+        Self { io, traffic, timer: None, is_waiting: false, explanation: None, lingering: None }
     }
 
     fn write(&mut self, cx: &mut Context<'_>, slices: &[IoSlice<'_>]) -> Poll<io::Result<usize>> {
@@ -50,7 +57,7 @@ impl<Io: AsyncWrite + Unpin> PeerStream<Io> {
             _ => io.poll_write_vectored(cx, slices),
         };
         if progress.is_ready() {
-            self.writes.fetch_add(1, Ordering::Relaxed);
+            self.traffic.writes.fetch_add(1, Ordering::Relaxed);
         }
         self.check(cx, progress)
     }
@@ -129,7 +136,8 @@ impl<Io: AsyncRead + AsyncWrite + Unpin> AsyncWrite for PeerStream<Io> {
         if this.lingering.is_none() {
             let progress = Pin::new(&mut this.io).poll_shutdown(cx);
             ready!(this.check(cx, progress))?;
-            if this.explanation.is_none() {
+            let is_upload_refused = this.traffic.is_upload_refused.load(Ordering::Relaxed);
+            if this.explanation.is_none() && !is_upload_refused {
                 return Poll::Ready(Ok(()));
             }
         }
@@ -183,7 +191,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_peer_that_stops_reading_is_disconnected() {
         let (near, _far) = tokio::io::duplex(16);
-        let mut stream = PeerStream::new(near);
+        let mut stream = PeerStream::new(near, Arc::default());
         let begun = Instant::now();
         let error = stream.write_all(&[0; 64]).await.expect_err("nobody reads");
         assert_eq!(error.kind(), io::ErrorKind::TimedOut);
@@ -199,7 +207,7 @@ mod tests {
                 far.read_exact(&mut [0; 16]).await.expect("the other end is open");
             }
         });
-        PeerStream::new(near).write_all(&[0; 64]).await.expect("it goes on");
+        PeerStream::new(near, Arc::default()).write_all(&[0; 64]).await.expect("it goes on");
         reader.await.expect("reader");
     }
 }

@@ -13,7 +13,7 @@ use std::time::Duration;
 use axum::http::{Extensions, HeaderValue, header};
 use axum::response::Response;
 use axum::serve::{Listener, ListenerExt};
-use hyper::body::Incoming;
+use hyper::body::{Body as _, Incoming};
 use hyper::server::conn::http1;
 use hyper_util::rt::TokioIo;
 use signpost_tls::{AcceptedStream, PortSecurity, TlsPeer};
@@ -25,7 +25,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::connection_slots::{ConnectionSlot, ConnectionSlots, EXTRA_IDLE_MAX, is_for_operators};
 use super::entry::{HEAD_BYTES_MAX, HttpApi, check_and_answer};
-use super::peer_stream::PeerStream;
+use super::peer_stream::{PeerStream, Traffic};
 use super::problem::HttpError;
 use crate::config::Limits;
 use crate::errors::ServiceError;
@@ -87,7 +87,8 @@ pub async fn serve<L: Listener<Addr = SocketAddr>>(
         let (peer, tls, port_needs_tls) = (Some(peer), io.peer(), security.needs_tls());
         let client = ClientConnection { peer, tls, port_needs_tls, heartbeat_id: OnceLock::new() };
         let (api, client) = (api.clone(), Arc::new(client));
-        let connection = ServedConnection { api, client, slot, in_flight: AtomicUsize::new(0) };
+        let (in_flight, traffic) = Default::default();
+        let connection = ServedConnection { api, client, slot, in_flight, traffic };
         connections.spawn(drive(io, Arc::new(connection), limits.clone(), shutdown.child_token()));
     }
     drop(listener);
@@ -106,6 +107,7 @@ struct ServedConnection {
     slot: ConnectionSlot,
     /// Requests that are being answered.
     in_flight: AtomicUsize,
+    traffic: Arc<Traffic>,
 }
 
 impl Drop for ServedConnection {
@@ -123,8 +125,7 @@ async fn drive(
     limits: ServeLimits,
     shutdown: CancellationToken,
 ) {
-    let stream = PeerStream::new(io);
-    let writes = Arc::clone(&stream.writes);
+    let stream = PeerStream::new(io, Arc::clone(&served.traffic));
     let answering = Arc::clone(&served);
     let service = hyper::service::service_fn(move |request: hyper::Request<Incoming>| {
         let served = Arc::clone(&answering);
@@ -139,7 +140,7 @@ async fn drive(
     let ended = tokio::select! {
         biased;
         ended = connection.as_mut() => ended,
-        () = served.idle(&writes, idle_max) => {
+        () = served.idle(idle_max) => {
             tracing::debug!(peer, "closed an idle connection");
             return;
         }
@@ -156,11 +157,14 @@ async fn drive(
 impl ServedConnection {
     async fn answer(&self, request: hyper::Request<Incoming>) -> Response {
         self.in_flight.fetch_add(1, Ordering::Relaxed);
+        let has_body = !request.body().is_end_stream();
         let response = if self.slot.is_extra() {
             self.answer_beyond_the_limit(request).await
         } else {
             self.api.answer(request, &self.client).await
         };
+        let is_upload_refused = has_body && !response.status().is_success();
+        self.traffic.is_upload_refused.store(is_upload_refused, Ordering::Relaxed);
         self.in_flight.fetch_sub(1, Ordering::Relaxed);
         response
     }
@@ -185,13 +189,13 @@ impl ServedConnection {
     /// Returns when the connection has been idle for `idle_max`: the peer sends no request, or does not complete its
     /// head. It looks once in this time, so it may return after twice as long. Setting a timer for each request, as
     /// hyper does, would make local reads noticeably slower.
-    async fn idle(&self, writes: &AtomicU64, idle_max: Duration) {
+    async fn idle(&self, idle_max: Duration) {
         loop {
-            let seen = writes.load(Ordering::Relaxed);
+            let seen = self.traffic.writes.load(Ordering::Relaxed);
             let is_extra = self.slot.is_extra();
             let interval = if is_extra { EXTRA_IDLE_MAX.min(idle_max) } else { idle_max };
             tokio::time::sleep(interval).await;
-            let has_written = writes.load(Ordering::Relaxed) != seen;
+            let has_written = self.traffic.writes.load(Ordering::Relaxed) != seen;
             if !has_written && self.in_flight.load(Ordering::Relaxed) == 0 {
                 return;
             }

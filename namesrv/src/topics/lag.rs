@@ -64,7 +64,7 @@ impl NameService {
         let brokers = &brokers[..brokers.len().min(BROKERS_MAX)];
         let missing: Vec<&str> =
             brokers.iter().copied().filter(|name| !recent.contains_key(*name)).collect();
-        // These placeholders stay if the caller disconnects, so the rate limit still holds.
+        // These entries stay if the caller disconnects, so the rate limit still holds.
         let unanswered = Arc::new(Err("it has just been asked; look again in a moment".to_owned()));
         for name in &missing {
             recent.insert((*name).to_owned(), (Instant::now(), Arc::clone(&unanswered)));

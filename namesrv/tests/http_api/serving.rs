@@ -162,6 +162,16 @@ async fn a_body_that_does_not_come_is_not_waited_for() {
 }
 
 #[tokio::test]
+async fn a_client_that_reads_only_after_its_upload_hears_the_refusal() {
+    let (served, body) = (serving(ServeLimits::default()).await, " ".repeat(8 << 20));
+    for (kind, status) in [("application/json", "HTTP/1.1 413"), ("text/plain", "HTTP/1.1 415")] {
+        let headers = format!("content-type: {kind}\r\ncontent-length: {}", body.len());
+        let upload = format!("PUT /v1/kv/N/K HTTP/1.1\r\n{headers}\r\n\r\n{body}");
+        assert!(hear_all(&mut served.sent(&upload).await).await.starts_with(status));
+    }
+}
+
+#[tokio::test]
 async fn garbage_ends_its_connection_and_nothing_else() {
     let served = serving(ServeLimits::default()).await;
     for garbage in [
