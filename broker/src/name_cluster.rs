@@ -17,12 +17,12 @@ use parking_lot::{Mutex, RwLock};
 use signpost_client::types::{PENDING_TOPICS, TopicTodo, TopicTodos};
 use signpost_client::{Client, LeaseStatus, ReadMode};
 use signpost_remoting::body::QueueRef;
-use signpost_remoting::response;
+use signpost_remoting::{perm, response};
 use tokio::sync::{Mutex as AsyncMutex, MutexGuard, watch};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::refused::Refused;
-use crate::topics::{Topic, TopicFile, perm};
+use crate::topics::{Topic, TopicFile};
 
 /// One lookup waits at most this long for the name cluster.
 const LOOKUP_TIMEOUT: Duration = Duration::from_millis(500);

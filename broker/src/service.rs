@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 use parking_lot::Mutex;
-use signpost_remoting::{Connection, response};
+use signpost_remoting::{Connection, perm, response};
 use tokio::sync::{Mutex as AsyncMutex, Semaphore};
 use tokio_util::task::TaskTracker;
 
@@ -30,7 +30,7 @@ use crate::schedule::Schedule;
 use crate::store::read::Reader;
 use crate::store::{Store, StoreError};
 use crate::topic_changes::TopicChanges;
-use crate::topics::{Topic, TopicFile, TopicTable, perm, topic_of};
+use crate::topics::{Topic, TopicFile, TopicTable, topic_of};
 
 /// The state of a running broker.
 pub(crate) struct Service {

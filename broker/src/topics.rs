@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use signpost_client::TopicChange;
 use signpost_client::types::TopicConfig;
 use signpost_remoting::body::DataVersion;
+use signpost_remoting::perm;
 use tokio::sync::mpsc;
 
 use crate::attributes::Attributes;
@@ -22,16 +23,6 @@ use crate::table_file::{Table, TableFile, TableVersion, Version as _};
 
 /// The maximum number of queues that a topic may have, as in the name cluster. A queue is stored only once it has a message.
 pub(crate) const QUEUES_MAX: u32 = 65_535;
-
-/// Permission bits of a topic.
-pub(crate) mod perm {
-    /// New topics may take over its configuration.
-    pub(crate) const INHERIT: u32 = 1;
-    /// Producers may send.
-    pub(crate) const WRITE: u32 = 2;
-    /// Consumers may pull.
-    pub(crate) const READ: u32 = 4;
-}
 
 /// A topic as `topics.json` and the log store it. This is not the type of the HTTP API, so that a change of the API
 /// cannot change the files.

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use signpost_remoting::body::Subscription;
 use signpost_remoting::pull::{PullHeader, PullResponse, sys_flag};
-use signpost_remoting::{Connection, RemotingCommand, response};
+use signpost_remoting::{Connection, RemotingCommand, perm, response};
 use tokio::time::Instant;
 
 use super::membership::check_expression;
@@ -16,7 +16,6 @@ use crate::config::MASTER_ID;
 use crate::refused::{Answer, Refused};
 use crate::service::Service;
 use crate::store::read::{Batch, Limits, Status};
-use crate::topics::perm;
 
 /// The maximum number of messages of one answer, whatever is asked for.
 const MESSAGES_MAX: usize = 1024;

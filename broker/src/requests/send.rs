@@ -14,7 +14,7 @@ use signpost_remoting::message::{
     MAX_PROPERTIES_BYTES, StoredMessage, batch, properties, sys_flag,
 };
 use signpost_remoting::send::{SendHeader, SendResponse};
-use signpost_remoting::{Connection, RemotingCommand, Reply, request, response};
+use signpost_remoting::{Connection, RemotingCommand, Reply, perm, request, response};
 
 use crate::name_cluster::{RouteAnswer, not_confirmed};
 use crate::names::{self, RETRY_PREFIX};
@@ -22,7 +22,7 @@ use crate::not_served;
 use crate::refused::{Refused, done};
 use crate::service::{Service, check_writable};
 use crate::store::{StoreError, bare_message};
-use crate::topics::{Topic, TopicTable, perm};
+use crate::topics::{Topic, TopicTable};
 
 /// The maximum number of messages of one batch.
 const MAX_BATCH_MESSAGES: usize = 4096;

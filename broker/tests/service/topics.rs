@@ -272,6 +272,20 @@ async fn a_topic_whose_deletion_has_failed_or_is_pending_takes_no_message() {
     until_created_anew(&stage).await;
 }
 
+#[tokio::test]
+async fn retries_and_dead_letters_wait_for_a_pending_deletion_of_their_topic() {
+    for (topic, level) in [("%RETRY%g", "0"), ("%DLQ%g", "-1")] {
+        let stage = Stage::with_messages("T", 0, &["poison"]).await;
+        stage.names.set_route("SIGNPOST_PENDING_TOPICS", &DELETE_T.replace('T', topic));
+        until_polled_twice(&stage).await;
+        let consumer = stage.consumer(&["T"]).await;
+        let offset = consumer.first("T", 0, 0).await.physical_offset.to_string();
+        let fields = [("offset", &*offset), ("group", "g"), ("delayLevel", level)];
+        assert_eq!(consumer.call(36, &fields).await.code, response::SERVICE_NOT_AVAILABLE);
+        assert_eq!(consumer.call(351, &[("topic", topic)]).await.code, response::TOPIC_NOT_EXIST);
+    }
+}
+
 /// The name cluster calls the broker first, and lists the deletion as pending only afterwards.
 #[tokio::test]
 async fn a_failed_deletion_that_is_not_listed_yet_blocks_the_topic_until_a_later_change() {

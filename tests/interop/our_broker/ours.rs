@@ -41,7 +41,7 @@ impl Ours {
 
     /// Its log has no warning that does not belong to what happens here.
     pub(super) fn said_nothing_unexpected(&self) {
-        self.process.assert_clean_log(&["cut the commit log's torn tail, never acknowledged"]);
+        self.process.assert_clean_log(&["cut the commit log's torn tail"]);
     }
 
     /// An offset that one of 14, 30 and 31 answers.

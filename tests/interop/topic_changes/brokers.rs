@@ -12,7 +12,7 @@ use crate::support::proxy::Proxy;
 const ALLOWED: &[&str] = &[
     "name cluster: will try again",
     "registration is gone: registering again",
-    "cut the commit log's torn tail, never acknowledged",
+    "cut the commit log's torn tail",
     "the system allows this process",
 ];
 
