@@ -68,6 +68,7 @@ impl NameServers {
                     let address = &self.addresses[at];
                     return read(&answer.body).map_err(|error| Error::malformed(address, error));
                 }
+                Ok(Some((_, Err(_)))) if code == Some(response::TOPIC_NOT_EXIST) => {}
                 // An answer explains more than a server that is down.
                 Ok(Some((_, Err(error)))) if error.code().is_none() && failure.is_some() => {}
                 Ok(Some((_, Err(error)))) => failure = Some(error),

@@ -7,15 +7,13 @@ use signpost_client::types::{Route, TopicChanged, TopicSettings};
 use signpost_producer::MessageQueue;
 use signpost_remoting::broker::CreateTopicHeader;
 use signpost_remoting::message::MAX_TOPIC_BYTES;
+use signpost_remoting::perm::{READ, WRITE};
 use signpost_remoting::request;
 
 use crate::brokers::{about_topic, command};
 use crate::client::{Client, Names};
 use crate::error::{Error, check_name};
 
-/// RocketMQ's permission bits.
-const READ: u32 = 4;
-const WRITE: u32 = 2;
 /// The maximum number of queues of a topic on one broker. It bounds what a wrong route can make us allocate.
 const QUEUES_MAX: u32 = 0xFFFF;
 
@@ -80,7 +78,10 @@ impl Client {
         };
         let (route, brokers) =
             (servers.route(topic).await?.unwrap_or_default(), self.brokers(None));
-        for address in route.broker_datas.iter().filter_map(|broker| broker.master()) {
+        for broker in &route.broker_datas {
+            // Its master would return, and register the topic again.
+            let away = || Error::NoRoute(format!("broker {} has no master", broker.broker_name));
+            let address = broker.master().ok_or_else(away)?;
             brokers.call(address, about_topic(request::DELETE_TOPIC_IN_BROKER, topic)).await?;
         }
         servers.delete_topic(topic).await

@@ -41,13 +41,23 @@ async fn consumer_at(address: &str) -> PullConsumer {
 }
 
 #[tokio::test]
-async fn a_consumer_starts_while_most_name_servers_are_frozen() {
+async fn a_consumer_starts_while_most_name_servers_are_frozen_or_refuse() {
     let no_topic = || Reply::Now(RemotingCommand::response(response::TOPIC_NOT_EXIST));
     let (live, _port) = answer_with(move |_, _| no_topic()).await;
     let (frozen, _port) = answer_with(|_, _| Reply::Nothing).await;
+    let refusal = || sleep(Duration::from_millis(50)).map(|()| answer(response::SYSTEM_ERROR, 0));
+    let (broken, _port) = answer_with(move |_, _| Reply::later(refusal())).await;
     let options = Options { timeout: Duration::from_secs(3), ..Options::default() };
-    let mq = Client::connect(&format!("{frozen};{frozen};{live}"), options).await.unwrap();
+    let mq = Client::connect(&format!("{frozen};{frozen};{live};{broken}"), options).await.unwrap();
     mq.consumer("g").subscribe("t", "*").start().await.expect("one server is enough");
+}
+
+#[tokio::test]
+async fn a_topic_is_not_called_deleted_while_its_master_is_away() {
+    let route = r#"{"brokerDatas":[{"brokerName":"a","brokerAddrs":{"1":"slave.invalid:1"}}]}"#;
+    let (names, _port) = answer_with(move |_, _| Reply::Now(answer(0, 0).with_body(route))).await;
+    let mq = Client::connect(&names, Options::default()).await.unwrap();
+    assert!(mq.delete_topic("t").await.unwrap_err().to_string().contains("broker a has no master"));
 }
 
 /// The queue has one message. The broker resets the offset to 0 while it holds the commit's check.
@@ -130,21 +140,21 @@ async fn a_reset_is_obeyed_if_a_check_of_the_marks_is_told_of_it() {
     assert_eq!(stored.try_recv().unwrap().get("commitOffset"), Some("7"));
 }
 
-/// The reset comes when the marks are too old to be trusted.
+/// The reset comes when the marks are too old to be trusted. The message before the new offset becomes the next mark.
 #[tokio::test]
 async fn a_reset_is_obeyed_although_the_marks_cannot_be_checked() {
-    let reset = |()| answer(response::PULL_OFFSET_MOVED, 0);
-    let (rewind, mut rewinds) = tokio::sync::mpsc::unbounded_channel();
+    let reset = |()| answer(response::PULL_OFFSET_MOVED, 7);
+    let (tell, mut pulls) = tokio::sync::mpsc::unbounded_channel();
     let (address, _port) = answer_with(move |_, asked| match asked.ext.get("queueOffset") {
-        Some("0") => rewind.send(()).map_or(Reply::Nothing, |()| Reply::Now(the_message())),
-        Some(_) => Reply::later(sleep(Duration::from_millis(1_100)).map(reset)),
+        Some("1") => Reply::later(sleep(Duration::from_millis(1_100)).map(reset)),
+        Some(at) => tell.send(at.to_owned()).map_or(Reply::Nothing, |()| Reply::Now(the_message())),
         _ if asked.code == request::SEARCH_OFFSET_BY_TIMESTAMP => Reply::Nothing,
         _ => Reply::Now(answer(response::SUCCESS, 0)),
     })
     .await;
     let _consumer = consumer_at(&address).await;
-    for pull in ["the first pull from offset 0", "the one after the reset"] {
-        timeout(PATIENCE, rewinds.recv()).await.expect(pull);
+    for offset in ["0", "6", "7"] {
+        assert_eq!(timeout(PATIENCE, pulls.recv()).await, Ok(Some(offset.to_owned())));
     }
 }
 

@@ -255,9 +255,11 @@ async fn pull(
         if let Some(latest) = latest {
             state.marks = Some(Marks::with(state.marks, latest, connection));
         }
-        match pulled.is_moved {
-            true => state.window.moved(offsets),
-            false => state.window.add(messages, next),
+        if !pulled.is_moved {
+            state.window.add(messages, next);
+        } else if state.window.moved(offsets) {
+            // The marks say nothing about the messages before the new offset.
+            (state.marks, state.has_looked_back) = (None, false);
         }
     });
     // A broker that is stopping answers at once with nothing. It is not asked in a tight loop.

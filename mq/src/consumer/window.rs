@@ -59,8 +59,8 @@ impl<T> Window<T> {
         *self = Self { next: offset, first, in_hand: self.in_hand, ..Self::default() };
     }
 
-    /// Follows the answer PULL_OFFSET_MOVED, which has three causes.
-    pub(super) fn moved(&mut self, answer: PullResponse) {
+    /// Follows the answer PULL_OFFSET_MOVED, which has three causes. Returns whether the cause is a reset.
+    pub(super) fn moved(&mut self, answer: PullResponse) -> bool {
         let PullResponse { next_begin_offset: to, min_offset, max_offset, .. } = answer;
         if self.next < min_offset && to == min_offset {
             // The broker has deleted old messages. Those that were pulled before are still processed.
@@ -71,7 +71,9 @@ impl<T> Window<T> {
         } else {
             // An operator has reset the group's offset.
             self.restart(to);
+            return true;
         }
+        false
     }
 
     /// What the next pull may ask for. `None` means that too much is unfinished. Finished messages behind an unfinished
