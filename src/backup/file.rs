@@ -4,7 +4,8 @@ use std::fs::{self, File};
 use std::io::{self, BufReader, Read as _, Write as _};
 use std::path::Path;
 
-use signpost_namesrv::backup::{Backup, Origin};
+use chrono::Utc;
+use signpost_namesrv::backup::Backup;
 use tempfile::NamedTempFile;
 
 use super::OutputFile;
@@ -133,21 +134,22 @@ impl<'o> NewFile<'o> {
         read.map_err(|error| Failure::failed(format!("the backup is not saved: {error}")))
     }
 
-    /// Moves the backup that would be replaced aside, if it is of another cluster than `new`. When all disks were lost,
-    /// the replicas begin an empty cluster, and a scheduled job would replace the only good backup by one of that.
+    /// Moves the backup that would be replaced aside, unless it is surely of the same cluster as `new`. When all disks were
+    /// lost, the replicas begin an empty cluster, and a scheduled job would replace the only good backup.
     pub(super) fn keep_backup_of_other_cluster(&self, new: &Backup) -> Result<(), Failure> {
         let OutputFile { file, overwrite } = self.out;
-        let Some(former) = overwrite.then(|| read(file).ok()).flatten() else { return Ok(()) };
-        let Origin { cluster, index, .. } = former.header.origin;
-        if cluster != new.header.origin.cluster {
-            let mut name = file.clone().into_os_string();
-            name.push(format!(".{cluster}-{index}"));
-            fs::rename(file, &name).map_err(|error| about(file, error))?;
-            output::complain(format!(
-                "the former backup is of another cluster, and is kept as {}",
-                name.display()
-            ));
+        if !overwrite || !file.metadata().is_ok_and(|found| found.len() > 0) {
+            return Ok(());
         }
+        let (why, suffix) = match read(file).map(|former| former.header.origin) {
+            Ok(of) if of.cluster == new.header.origin.cluster => return Ok(()),
+            Ok(of) => ("is of another cluster", format!(".{}-{}", of.cluster, of.index)),
+            Err(_) => ("cannot be read", format!(".unreadable-{}", Utc::now().timestamp_millis())),
+        };
+        let mut name = file.clone().into_os_string();
+        name.push(suffix);
+        fs::rename(file, &name).map_err(|error| about(file, error))?;
+        output::complain(format!("the former backup {why}, and is kept as {}", name.display()));
         Ok(())
     }
 

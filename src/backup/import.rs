@@ -8,6 +8,7 @@ use futures_util::{StreamExt as _, stream};
 use serde::Serialize;
 use signpost_client::types::{MissingBroker, TopicSettings};
 use signpost_client::{CallError, Client, ReadMode};
+use signpost_remoting::perm::WRITE;
 
 use super::export::{Document, FORMAT};
 use super::{FileKind, Import};
@@ -146,29 +147,35 @@ async fn check_brokers(client: &Client, document: &Document) -> Result<(), Failu
     )))
 }
 
-/// An export from before a topic has grown would take queues away, with the messages that wait in them.
+/// An export from before a topic has grown would take queues away, with the messages that wait in them. One that
+/// was made during `wipeWritePerm`, or while a slave acted as master, would make topics read-only for good.
 async fn check_queues(client: &Client, document: &Document) -> Result<(), Failure> {
     let wanted = &document.topics.0;
     let mut existing = client.topics(ReadMode::Linearizable).await?.value.topics;
     // A comma would end the name in the query. No topic with one can be imported.
     existing.retain(|topic| wanted.contains_key(topic) && !topic.contains(','));
-    let mut shrinking = Vec::new();
+    let mut losses = Vec::new();
     for topics in existing.chunks(ROUTES_AT_ONCE) {
         let routes = client.routes(topics.iter().map(String::as_str), ReadMode::Linearizable);
         for (topic, route) in routes.await?.value.routes {
             for queues in route.into_iter().flat_map(|route| route.queue_datas) {
                 let (broker, now) = (&queues.broker_name, queues.read_queue_nums);
-                let then = wanted.get(&topic).and_then(|on| on.0.get(broker)?.read_queue_nums);
-                if let Some(then) = then.filter(|then| *then < now) {
-                    shrinking.push(format!("{topic:?} on {broker:?}: {then} instead of {now}"));
+                let Some(then) = wanted.get(&topic).and_then(|on| on.0.get(broker)) else {
+                    continue;
+                };
+                if let Some(then) = then.read_queue_nums.filter(|then| *then < now) {
+                    losses.push(format!("{topic:?} on {broker:?}: {then} instead of {now} queues"));
+                }
+                if queues.is_writable() && then.perm.is_some_and(|perm| perm & WRITE == 0) {
+                    losses.push(format!("{topic:?} on {broker:?}: not writable"));
                 }
             }
         }
     }
-    let Some(shrinking) = text::short_list(shrinking) else { return Ok(()) };
+    let Some(losses) = text::short_list(losses) else { return Ok(()) };
     Err(Failure::failed(format!(
-        "nothing is imported, because topics would have fewer queues to read, and nobody would read the messages in \
-         the others. Change the file, or add --force:{shrinking}"
+        "nothing is imported, because topics would lose their write permission, or queues that may hold unread \
+         messages. Change the file, or add --force:{losses}"
     )))
 }
 

@@ -28,6 +28,9 @@ async fn the_last_good_backup_outlives_a_scheduled_job_and_is_restored_by_a_past
     let kept = dir.join(format!("nightly.{uuid}-{}", good["index"])).display().to_string();
     empty.says(&["another cluster", &kept]);
     assert_eq!(empty.json()["kvValues"], 0);
+    fs::write(&file, b"SIGNPOST BACKUP\n\x02\0\0\0 of a later release").expect("written");
+    cluster.as_admin(1, &nightly).await.says(&["is kept as", "nightly.unreadable-"]);
+    assert_eq!(files_in(&dir).len(), 3);
 
     cluster.kill(1);
     fs::remove_dir_all(cluster.path("lost-1")).expect("removed");
@@ -81,12 +84,12 @@ async fn files_that_are_mixed_up_are_named_and_stay_as_they_are() {
 }
 
 #[tokio::test]
-async fn an_export_from_before_a_topic_grew_takes_its_queues_only_by_force() {
+async fn an_import_takes_queues_or_the_write_permission_only_by_force() {
     let (cluster, _broker) = Cluster::with_broker(Settings::single()).await;
     let create = format!("topic create orders --read-queues 8 --write-queues 8 {PATIENT}");
     cluster.signpost(&create).await.ok();
     let (file, client) = (cluster.path("old.json"), cluster.client());
-    let queues = r#"{"broker-a":{"readQueueNums":4,"writeQueueNums":4}}"#;
+    let queues = r#"{"broker-a":{"readQueueNums":4,"writeQueueNums":4,"perm":4}}"#;
     let old = format!(
         r#"{{"format":1,"kv":{{"test":{{"k":"v"}}}},"topics":{{"orders":{queues},"new":{queues}}}}}"#
     );
@@ -94,7 +97,7 @@ async fn an_export_from_before_a_topic_grew_takes_its_queues_only_by_force() {
 
     let import = format!("backup import {} {PATIENT}", file.display());
     let refused = cluster.signpost(&import).await;
-    refused.says(&[r#""orders" on "broker-a": 4 instead of 8"#, "--force"]);
+    refused.says(&[r#""orders" on "broker-a": 4 instead of 8"#, "not writable", "--force"]);
     assert_eq!((refused.code, super::values(&cluster).await.len()), (1, 0));
     cluster.signpost(&format!("{import} --force")).await.ok();
     let route = until("a read", || client.route("orders", ReadMode::Linearizable)).await;
