@@ -8,7 +8,8 @@ use bytes::Bytes;
 use futures_util::FutureExt as _;
 use signpost_producer::Message;
 use tokio::fs::File;
-use tokio::io::{AsyncBufRead, AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, BufReader};
+use tokio::io::{AsyncBufRead, AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _};
+use tokio_util::io::{ReaderStream, StreamReader};
 
 use super::{BODY_BYTES_MAX, ProduceArgs};
 use crate::failure::{Failure, about};
@@ -97,7 +98,8 @@ pub(super) struct Lines {
 
 impl Lines {
     fn of(input: impl AsyncRead + Send + Unpin + 'static, like: Message) -> Self {
-        let reader = Box::new(BufReader::with_capacity(READ_BYTES, input));
+        // The stream ends for good. A terminal reports its end only once, and would block the next read.
+        let reader = Box::new(StreamReader::new(ReaderStream::with_capacity(input, READ_BYTES)));
         Self { reader, like, encoding: None, broken: None, read: 0, is_at_end: false }
     }
 
@@ -127,7 +129,8 @@ impl Lines {
 
     /// Whether the next line is here already: whoever types lines is not kept waiting for more.
     fn is_ready(&mut self) -> bool {
-        matches!(self.reader.fill_buf().now_or_never(), Some(Ok(bytes)) if bytes.contains(&b'\n'))
+        let Some(read) = self.reader.fill_buf().now_or_never() else { return false };
+        read.map_err(|error| self.broken = Some(error)).is_ok_and(|bytes| bytes.contains(&b'\n'))
     }
 
     async fn next(&mut self) -> io::Result<Option<Vec<u8>>> {
@@ -208,6 +211,17 @@ mod tests {
         assert_eq!(bodies(source.next(2).await.expect("lines")), ["one", "two"]);
         assert_eq!(bodies(source.next(2).await.expect("lines")), ["three"]);
         assert!(source.next(2).await.expect("the end").is_empty());
+    }
+
+    /// A terminal, like a file that grows, goes on after it has reported its end.
+    #[tokio::test]
+    async fn the_first_end_of_the_input_is_final() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let mut lines = Lines::of(File::open(&file).await.unwrap(), Message::new("t", ""));
+        for _ in 0..2 {
+            assert!(lines.take(1, false).await.unwrap().is_empty());
+            std::fs::write(&file, "late\n").unwrap();
+        }
     }
 
     #[tokio::test]
