@@ -72,7 +72,8 @@ pub(crate) fn read_without(
     args: &[OsString],
     left_out: &BTreeSet<String>,
 ) -> Result<Settings, Refused> {
-    let mut attempt = Attempt { refused: left_out.clone(), ..Attempt::new(args)? };
+    let mut attempt = Attempt::new(args)?;
+    attempt.refused.extend(left_out.iter().cloned());
     if attempt.command_path.first().is_some_and(|run| run == CONFIG_COMMAND) {
         // Its file is the configuration of another command.
         attempt.refused.extend(LOG_OPTIONS.map(str::to_owned));
@@ -138,21 +139,22 @@ impl Attempt {
         let tree = with_environment(Cli::command(), &BTreeSet::new());
         let matches = forgiving(tree.clone(), "config").try_get_matches_from(args);
         // The forgiving commands' help does not name the values that an option takes.
-        let matches = matches.map_err(|error| match tree.try_get_matches_from(args) {
+        let matches = matches.map_err(|error| match tree.clone().try_get_matches_from(args) {
             Err(full) if full.kind() == error.kind() => full,
             _ => error,
         })?;
         let commands = successors(matches.subcommand(), |(_, below)| below.subcommand());
         let command_path = commands.map(|(name, _)| name.to_owned()).collect();
         let file = matches.try_get_one("config").ok().flatten().cloned();
-        Ok(Self { args: args.to_vec(), command_path, file, ..Self::default() })
+        let refused = overruled(&tree, &matches);
+        Ok(Self { args: args.to_vec(), command_path, file, refused, ..Self::default() })
     }
 
     fn read_file(&mut self) -> Result<(), String> {
-        let (Some(path), Some(run)) = (&self.file, self.command_path.first()) else {
+        let (Some(path), [run, below @ ..]) = (&self.file, &self.command_path[..]) else {
             return Ok(());
         };
-        for found in file::read(path, run)? {
+        for found in file::read(path, run, below)? {
             match found {
                 Ok(setting) => self.settings.push(setting),
                 Err(why) => self.problems.push(in_file(path, &why)),
@@ -192,13 +194,33 @@ impl Attempt {
             let from = match level.value_source(id) {
                 Some(ValueSource::CommandLine) => Source::CommandLine,
                 Some(ValueSource::EnvVariable) => Source::Environment,
-                _ if self.setting(option).is_some() => Source::File,
+                _ if self.setting(option).is_some() && !self.refused.contains(option) => {
+                    Source::File
+                }
                 _ => Source::Default,
             };
             values.push(OptionValue { option: option.to_owned(), value: raw.join(","), from });
         }
         values
     }
+}
+
+/// The options that conflict with one from a source of higher precedence. clap checks no conflicts of defaults, so it
+/// would let the file's value stand beside such a flag.
+fn overruled(command: &Command, matches: &ArgMatches) -> BTreeSet<String> {
+    if let Some((name, below)) = matches.subcommand() {
+        return command.find_subcommand(name).map(|to| overruled(to, below)).unwrap_or_default();
+    }
+    let source = |arg: &Arg| {
+        let id = arg.get_id().as_str();
+        let is_off = matches!(matches.try_get_one(id), Ok(Some(false)));
+        matches.value_source(id).filter(|from| *from != ValueSource::DefaultValue && !is_off)
+    };
+    let pairs = command.get_arguments().flat_map(|a| {
+        command.get_arg_conflicts_with(a).into_iter().flat_map(move |b| [(a, b), (b, a)])
+    });
+    let losers = pairs.filter(|(winner, loser)| source(winner) > source(loser));
+    losers.filter_map(|(_, loser)| Some(loser.get_long()?.to_owned())).collect()
 }
 
 /// The same commands, which take any value for all options but one.

@@ -74,14 +74,16 @@ pub(crate) fn services_in(path: &Path) -> Result<Vec<&'static str>, String> {
     most.map(|service| vec![service]).ok_or_else(|| in_file(path, why))
 }
 
-/// Reads a file for the command `run`.
-pub(super) fn read(path: &Path, run: &str) -> Result<Vec<Found>, String> {
+/// Reads a file for the command `run`, whose subcommands are `below`.
+pub(super) fn read(path: &Path, run: &str, below: &[String]) -> Result<Vec<Found>, String> {
     if run == HEALTH {
-        return read(path, "namesrv").map(with_address_for_health);
+        return read(path, "namesrv", &[]).map(with_address_for_health);
     }
     let (tree, table) = (&Cli::command(), load(path)?);
     let mut reader = KeyReader { tree, run, found: Vec::new() };
-    let run = tree.find_subcommand(run);
+    // These run in a replica's environment, so a flat file is that replica's.
+    let restores = run == "backup" && (below == ["restore"] || below == ["force-new-cluster"]);
+    let run = tree.find_subcommand(if restores { "namesrv" } else { run });
     let is_of_command =
         |(key, value): &(&String, &Value)| value.is_table() && tree.find_subcommand(key).is_some();
     let (of_commands, flat): (Vec<_>, Vec<_>) = table.iter().partition(is_of_command);

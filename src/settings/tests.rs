@@ -62,6 +62,21 @@ fn a_flat_file_gives_the_options_of_the_command_that_runs() {
     assert_eq!(options.timings.lease_ttl, Duration::from_secs(3));
     assert_eq!(options.peers.len(), 2);
     assert!(options.join);
+    for line in ["backup restore file", "backup force-new-cluster"] {
+        with_file(&text, line).expect("it runs with the replica's file");
+    }
+}
+
+#[test]
+fn a_flag_wins_over_a_conflicting_option_of_the_file() {
+    for (text, line, taken) in [
+        ("[migrate.kv]\noverwrite = true", "migrate kv f --keep-existing", 0),
+        ("[migrate.kv]\noverwrite = true", "migrate kv f --dry-run", 1),
+        ("[topic.create]\nbrokers = 'a'", "topic create t --cluster C", 0),
+    ] {
+        let values = read(&words_with(line, &file(text))).expect(line).values;
+        assert_eq!(values.iter().filter(|one| one.from == Source::File).count(), taken, "{line}");
+    }
 }
 
 #[test]
