@@ -7,6 +7,7 @@
 //! | [`plan`] | how each of them is started |
 //! | [`process`], [`log`], [`usage`] | one child process: its signals and its end, its log, what it uses |
 //! | [`http`] | one HTTP request to one replica, and what came of it |
+//! | [`proxy`] | passes connections on, and can hold them up or close them |
 //! | [`ports`] | ports of loopback that no other run has |
 
 pub mod cluster;
@@ -15,6 +16,7 @@ pub mod log;
 pub mod plan;
 pub mod ports;
 pub mod process;
+pub mod proxy;
 pub mod usage;
 
 use std::time::Duration;

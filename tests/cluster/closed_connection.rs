@@ -4,9 +4,9 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use signpost_local::proxy::Proxy;
 
 use crate::support::cluster::{Cluster, Settings};
-use crate::support::proxy::Proxy;
 use crate::support::scripted::ScriptedBroker;
 
 /// More than twice the time that a broker has to come back.

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use signpost_client::ReadMode;
 use signpost_client::types::{Alarm, GroupEntry};
+use signpost_local::proxy::Proxy;
 use signpost_local::retry;
 use signpost_remoting::controller::{MasterHeader, response as code};
 use signpost_remoting::{request, response};
@@ -13,7 +14,6 @@ use signpost_testkit::wait::{PATIENCE, throughout, until, until_seen};
 
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::group::NAME;
-use crate::support::proxy::Proxy;
 
 /// No test waits this long, so silence is not what elects.
 const LONG: Duration = Duration::from_secs(300);

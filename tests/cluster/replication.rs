@@ -13,6 +13,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use itertools::Itertools as _;
 use signpost_client::ReadMode;
+use signpost_local::proxy::Proxy;
 use signpost_remoting::{Client, ClientOptions, DialTls, RemotingCommand, request, response};
 use signpost_testkit::requests::command;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -22,7 +23,6 @@ use crate::support::calls::{ask, client, done, fetch, messages, refusal, update_
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::group::{Member, NAME, TOPIC, equal_logs, insist, led_by, send};
 use crate::support::patient::{STEP_WITHIN, until, until_seen};
-use crate::support::proxy::Proxy;
 use crate::support::security::Certificates;
 
 /// A cluster with a master and a slave that is in sync, both with these options.

@@ -5,11 +5,11 @@
 use std::time::Duration;
 
 use signpost_client::ReadMode;
+use signpost_local::proxy::Proxy;
 use tokio::time::{Instant, interval, sleep};
 
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::process::Process;
-use crate::support::proxy::Proxy;
 use crate::support::scripted::{GONE_WITHIN, ScriptedBroker};
 
 /// What some of the scripted brokers ask for.

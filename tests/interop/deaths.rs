@@ -4,12 +4,12 @@
 
 use std::time::Duration;
 
+use signpost_local::proxy::Proxy;
 use tokio::time::Instant;
 
 use crate::routes::{Brokers, Watch, of, shown};
 use crate::support::brokers::listed;
 use crate::support::cluster::{Cluster, Settings};
-use crate::support::proxy::Proxy;
 use crate::support::scripted::GONE_WITHIN;
 use crate::support::stock::broker::Broker;
 use crate::support::stock::{Version, list, start_cluster};

@@ -10,7 +10,6 @@
 //! | [`patient`] | waiting for steps that take long |
 //! | [`consumers`] | users of `signpost-mq` |
 //! | [`load`] | what is done again and again beside a test |
-//! | [`proxy`] | passes connections on, and can hold them up or close them |
 //! | [`process`] | one process, with deadlines |
 //! | [`program`] | a command that is run to its end |
 //! | [`http`] | one request to one replica |
@@ -30,7 +29,6 @@ pub(crate) mod logs;
 pub(crate) mod patient;
 pub(crate) mod process;
 pub(crate) mod program;
-pub(crate) mod proxy;
 pub(crate) mod scripted;
 pub(crate) mod security;
 pub(crate) mod settings;

@@ -14,7 +14,7 @@ const GONE_TIMEOUT: Duration = Duration::from_secs(12);
 pub(super) async fn restart_balancer(fault: &ActiveFault<'_>) -> Result<(), Error> {
     fault.testbed.balancer.stop().await;
     fault.lasts([], "all connections through it closed").await;
-    Ok(fault.testbed.balancer.start().await?)
+    Ok(fault.testbed.balancer.listen().await.map(drop)?)
 }
 
 pub(super) async fn churn(fault: &ActiveFault<'_>) -> Result<(), Error> {

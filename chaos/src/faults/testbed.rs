@@ -7,12 +7,12 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use signpost_local::Error;
 use signpost_local::cluster::leader_of;
+use signpost_local::proxy::Proxy;
 use signpost_raft::machine::NodeId;
 
 use super::kind::Lane;
 use crate::cluster::Cluster;
 use crate::network::Trouble;
-use crate::network::balancer::Balancer;
 use crate::scenario::Scenario;
 use crate::watch::Watch;
 use crate::workload::settings::ClientSettings;
@@ -28,7 +28,7 @@ pub(crate) struct Testbed {
     /// Stock brokers; every other one connects through the balancer.
     pub(super) stock: Vec<StockProcess>,
     /// A load balancer before the replicas' port 9876.
-    pub(super) balancer: Balancer,
+    pub(super) balancer: Proxy,
     pub(super) scenario: Scenario,
     storms: AtomicU64,
     pub(crate) log_checks: Mutex<Vec<Result<(), String>>>,
@@ -42,11 +42,12 @@ impl Testbed {
         scenario: Scenario,
     ) -> Result<Self, Error> {
         let (network, clients) = (&cluster.network, watch.clients.clone());
-        let behind = Arc::clone(&clients.remoting);
-        let balancer = Balancer::new(network.own_address()?, network.balancer_host(), behind);
+        let replicas = Arc::clone(&clients.remoting);
+        let behind = Arc::new(move || replicas().iter().flat_map(|(_, at)| at.parse()).collect());
+        let balancer = Proxy::new(network.own_address()?, network.balancer_host(), behind);
         let mut stock = Vec::new();
         for number in 0..scenario.stock_brokers {
-            let through = (number % 2 == 1).then_some(balancer.at);
+            let through = (number % 2 == 1).then_some(balancer.address);
             stock.push(StockProcess::new(number, network.own_address()?, through, clients.clone()));
         }
         let (storms, log_checks) = Default::default();
@@ -61,7 +62,7 @@ impl Testbed {
     /// Starts the stock brokers, and the balancer if there are any.
     pub(crate) async fn start_stock(&self) -> Result<(), Error> {
         for broker in &self.stock {
-            self.balancer.start().await?;
+            self.balancer.listen().await?;
             broker.start().await?;
         }
         Ok(())

@@ -5,10 +5,8 @@
 //! | --- | --- |
 //! | [`shapes`] | which links a fault concerns (pure) |
 //! | [`namespaces`] | each replica in a network namespace of its own; packets dropped by nftables |
-//! | `balancer` | a load balancer between stock brokers and the replicas |
 //! | `proxy` | without privileges: a proxy before each replica's peers' port |
 
-pub(crate) mod balancer;
 pub mod namespaces;
 mod proxy;
 pub mod shapes;

@@ -4,9 +4,10 @@
 use std::net::SocketAddr;
 use std::os::unix::process::ExitStatusExt as _;
 
+use signpost_local::proxy::Proxy;
+
 use crate::support::cluster::Cluster;
 use crate::support::process::Process;
-use crate::support::proxy::Proxy;
 
 /// What a broker's log may say beside "all is well", for that is what happens here.
 const ALLOWED: &[&str] = &[
