@@ -31,7 +31,7 @@ pub(crate) use self::refused::Refused;
 /// The command that checks files.
 const CONFIG_COMMAND: &str = "config";
 
-/// Their variables are judged by that command, with all others of the service that it checks.
+/// `config check` ignores these options' variables at its own start, and checks them with the service's other variables.
 const LOG_OPTIONS: [&str; 2] = ["log", "log-format"];
 
 /// Everything that was given, understood.
@@ -42,7 +42,6 @@ pub(crate) struct Settings {
     pub(crate) values: Vec<OptionValue>,
 }
 
-/// What holds for one option.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(crate) struct OptionValue {
     pub(crate) option: String,

@@ -79,7 +79,6 @@ pub(crate) fn escaped(text: &str, is_unsafe: impl Fn(char) -> bool) -> String {
     shown
 }
 
-/// How many items a [`short_list`] shows.
 const SHORT_LIST_ITEMS: usize = 10;
 
 /// The first few items, each on a new line, and how many more there are. `None` means that there are none.

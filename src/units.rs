@@ -73,7 +73,6 @@ pub(crate) fn is_every_address(host: &str) -> bool {
 /// One entry of `--peers`: `1=host:port`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct PeerEntry {
-    /// The replica's number.
     pub(crate) id: u64,
     /// `host:port` of its peers' port.
     pub(crate) address: String,

@@ -22,7 +22,6 @@ pub(crate) fn broker(n: usize) -> String {
     format!("broker-{n:03}")
 }
 
-/// The name of the `n`th topic.
 pub(crate) fn topic(n: usize) -> String {
     format!("BenchTopic-{n:05}")
 }

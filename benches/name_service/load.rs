@@ -24,7 +24,6 @@ pub(crate) async fn connect(address: SocketAddr) -> io::Result<TcpStream> {
     Ok(stream)
 }
 
-/// One caller's connection.
 pub(crate) trait ClientConnection: Send + 'static {
     /// Sends the bytes of a request and waits for its answer, which must be a success.
     fn call(&mut self, request: Bytes) -> impl Future<Output = Result<()>> + Send;

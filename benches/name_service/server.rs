@@ -109,7 +109,6 @@ impl Job {
 /// What a handler returns beside the body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Headers {
-    /// Its content type.
     ContentType,
     /// Every header of the answer that it stands beside: the same bytes on the wire.
     All,

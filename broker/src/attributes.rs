@@ -13,7 +13,6 @@ use crate::not_served;
 use crate::refused::Refused;
 use crate::table_file::{Table, TableFile};
 
-/// The attributes of one topic.
 pub(crate) type Attributes = BTreeMap<String, String>;
 
 /// The attributes of all topics that have any.

@@ -27,7 +27,6 @@ const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 struct Moment {
     /// Which boot of which machine; empty if the system does not say.
     boot_id: String,
-    /// Since that boot.
     since_boot_ms: i64,
 }
 
@@ -35,7 +34,6 @@ struct Moment {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Kept {
-    /// The count.
     passed_ms: i64,
     /// When it was so.
     at: Moment,
@@ -99,7 +97,6 @@ impl Clock {
     }
 }
 
-/// The count now.
 fn count(kept: Option<&Kept>, now: &Moment) -> i64 {
     let Some(Kept { passed_ms, at }) = kept else { return 1 };
     let is_same_boot = !now.boot_id.is_empty() && now.boot_id == at.boot_id;

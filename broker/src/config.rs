@@ -20,7 +20,6 @@ pub(crate) const MASTER_ID: u64 = 0;
 const SEGMENT_MAX_BYTES: u64 = 1 << 30;
 /// The maximum number of delay levels: each is a queue.
 pub(crate) const DELAY_LEVELS_MAX: usize = 64;
-/// Longest delay.
 const DELAY_MAX_MS: i64 = 30 * 24 * 3_600_000;
 /// Bytes of a stored message besides its body, at most: properties, topic, fixed part, mark.
 const MESSAGE_OVERHEAD_BYTES: u64 = 64 * 1024;
@@ -223,7 +222,6 @@ impl BrokerConfig {
         }
     }
 
-    /// The delays of the levels from 1 on, in ms.
     pub(crate) fn delay_levels_ms(&self) -> Vec<i64> {
         let ms = |delay: &Duration| i64::try_from(delay.as_millis()).unwrap_or(i64::MAX);
         self.delay_levels.iter().map(ms).collect()

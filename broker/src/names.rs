@@ -28,7 +28,6 @@ pub(crate) fn check(name: &str) -> Result<(), String> {
     }
 }
 
-/// Refuses what cannot be the name of a topic.
 pub(crate) fn check_topic(name: &str) -> Result<(), Refused> {
     check(name).map_err(|problem| Refused::system(format!("The specified topic {problem}")))
 }

@@ -97,7 +97,6 @@ impl Offsets {
         self.state.lock().table.offset_table.get(&key(topic, group))?.get(&queue_id).copied()
     }
 
-    /// All offsets of a group, by topic.
     pub(crate) fn of_group(&self, group: &str) -> BTreeMap<String, BTreeMap<i32, i64>> {
         let found = self.matching(|_, known| known == group);
         found.into_iter().map(|(topic, _, queues)| (topic, queues)).collect()

@@ -14,7 +14,6 @@ pub(crate) struct Refused {
     pub(crate) remark: String,
 }
 
-/// How a request is answered.
 pub(crate) type Answer = Result<RemotingCommand, Refused>;
 
 impl Refused {

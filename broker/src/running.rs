@@ -26,7 +26,6 @@ use crate::topic_reports::report_topics;
 /// How often the broker looks for silent clients and old messages. RocketMQ: 10 s both.
 const UPKEEP_EVERY: Duration = Duration::from_secs(10);
 
-/// How a broker is registered.
 pub(crate) enum RegistrationMode {
     /// Once, as the only broker of its name.
     Alone(LeaseKeeper),

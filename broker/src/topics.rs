@@ -56,7 +56,6 @@ impl From<&Topic> for TopicConfig {
     }
 }
 
-/// A topic with this many queues and this permission.
 pub(crate) fn topic_of(queues: u32, perm: u32) -> Topic {
     let (read_queue_nums, write_queue_nums) = (queues, queues);
     Topic { read_queue_nums, write_queue_nums, perm, topic_sys_flag: 0, order: false }
@@ -67,7 +66,6 @@ pub(crate) fn topic_of(queues: u32, perm: u32) -> Topic {
 #[serde(rename_all = "camelCase")]
 pub(crate) struct TopicTable {
     pub(crate) data_version: TableVersion,
-    /// By name.
     #[serde(rename = "topicConfigTable")]
     pub(crate) topics: BTreeMap<String, Topic>,
 }
@@ -172,12 +170,10 @@ impl TopicFile {
         Ok(Self { file, removal_lock, limit: config.topics_max, changes, unacknowledged })
     }
 
-    /// The table as it is now.
     pub(crate) fn table(&self) -> Arc<TopicTable> {
         self.file.get()
     }
 
-    /// A topic as it is now.
     pub(crate) fn get(&self, name: &str) -> Option<Topic> {
         self.file.look().topics.get(name).cloned()
     }

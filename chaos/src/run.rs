@@ -53,7 +53,6 @@ pub struct Run {
 }
 
 impl Run {
-    /// A run that begins now.
     pub(crate) fn begin(scenario: Scenario, seed: u64) -> Run {
         let started = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         Run { scenario, seed, started, ..Run::default() }

@@ -27,7 +27,6 @@ const FRESH: Duration = Duration::from_millis(600);
 /// This many indices are remembered with their digests.
 const DIGESTS_MAX: usize = 100_000;
 
-/// What was seen so far.
 #[derive(Debug, Default)]
 pub(crate) struct Seen {
     /// Which role each replica had from when on.

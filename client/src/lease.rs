@@ -61,7 +61,6 @@ pub(crate) enum Outgoing {
     Unregister { claim: Claim, epoch: Option<u64> },
 }
 
-/// The reply to a request.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Reply {
     Registered(Registered),
@@ -80,7 +79,6 @@ pub(crate) enum Refusal {
     Superseded(Option<Claim>),
     /// 409 `stale`, with the highest claim known.
     Stale(Option<Claim>),
-    /// 409 `other-history`.
     OtherHistory,
     /// It was surely not executed. The name service may have asked for a pause.
     NotDone(Option<Duration>),

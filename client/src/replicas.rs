@@ -26,7 +26,6 @@ const FAILURES_OF_ONE_GONE: u32 = 2;
 /// The client asks for the members at most once in this time.
 const MEMBERS_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The replicas that a client knows.
 #[derive(Debug, Default)]
 pub(crate) struct Replicas {
     list: Vec<Replica>,

@@ -19,7 +19,6 @@ pub(crate) struct Session {
     pub(crate) highest_index: u64,
 }
 
-/// Which history an answer comes from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum AnswerHistory {
     /// The session's own history, or the first one.

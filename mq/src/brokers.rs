@@ -128,7 +128,6 @@ pub(crate) struct Amount {
     pub(crate) bytes: usize,
 }
 
-/// What a pull has brought.
 pub(crate) struct Pulled {
     pub(crate) records: Vec<StoredMessage>,
     pub(crate) offsets: PullResponse,

@@ -34,7 +34,6 @@ impl ConcurrencyLimit {
             .ok_or_else(|| ServiceError::overloaded(self.what))
     }
 
-    /// How many places are taken.
     pub(crate) fn taken(&self) -> usize {
         self.limit - self.places.available_permits()
     }

@@ -242,7 +242,6 @@ impl From<AccessConflict> for ServiceError {
 /// How an error is reported over HTTP and on port 9876.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct WireError<'a> {
-    /// The HTTP status.
     pub(crate) status: u16,
     /// RocketMQ's response code.
     pub(crate) code: i32,

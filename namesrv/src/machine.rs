@@ -47,7 +47,6 @@ impl PublishedTables {
         self.is_caught_up.store(true, Ordering::Relaxed);
     }
 
-    /// The latest view.
     pub(crate) fn load(&self) -> Arc<View> {
         self.view.load_full()
     }

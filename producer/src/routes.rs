@@ -23,7 +23,6 @@ pub(crate) struct Routes {
     first_position: usize,
 }
 
-/// The topics in the watch.
 #[derive(Default)]
 struct WatchedTopics {
     /// Each topic, with the value of `uses` at its last use.

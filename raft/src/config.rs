@@ -109,7 +109,6 @@ impl Config {
         Ok(())
     }
 
-    /// The settings of openraft.
     pub(crate) fn openraft(&self) -> openraft::Config {
         let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
         openraft::Config {

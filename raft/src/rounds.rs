@@ -263,7 +263,6 @@ mod tests {
     const LEADER: NodeId = 1;
     const FOLLOWER: NodeId = 2;
     const TERM: Term = 7;
-    /// The vote of the leader.
     const LEADS: Vote = vote(TERM, LEADER, true);
 
     const fn vote(term: Term, voted_for: NodeId, committed: bool) -> Vote {

@@ -16,7 +16,6 @@ pub const CHANGE_CLUSTER: &str = "signpostCluster";
 headers! {
     /// 12: look messages up by key.
     QueryMessageHeader {
-        /// Their topic.
         topic: String = "topic",
         /// One of their keys, or their unique key.
         key: String = "key",
@@ -40,11 +39,8 @@ headers! {
 
     /// 14: a group's progress in a queue.
     QueryConsumerOffsetHeader {
-        /// The group.
         consumer_group: String = "consumerGroup",
-        /// The topic.
         topic: String = "topic",
-        /// The queue.
         queue_id: u32 = "queueId",
         /// 5.x: false asks for an error instead of 0 if there is no stored offset.
         set_zero_if_not_found: Option<bool> = "setZeroIfNotFound",
@@ -52,11 +48,8 @@ headers! {
 
     /// 15: stores a group's progress.
     UpdateConsumerOffsetHeader {
-        /// The group.
         consumer_group: String = "consumerGroup",
-        /// The topic.
         topic: String = "topic",
-        /// The queue.
         queue_id: u32 = "queueId",
         /// The next offset that it will consume.
         commit_offset: i64 = "commitOffset",
@@ -64,17 +57,13 @@ headers! {
 
     /// 17: create or change a topic.
     CreateTopicHeader {
-        /// The topic.
         topic: String = "topic",
-        /// Queues that consumers read.
         read_queue_nums: u32 = "readQueueNums",
-        /// Queues that producers write.
         write_queue_nums: u32 = "writeQueueNums",
         /// Permission bits.
         perm: u32 = "perm",
         /// Unit bits.
         topic_sys_flag: i32 = "topicSysFlag" or_zero,
-        /// Whether the topic is ordered.
         order: bool = "order",
     }
 
@@ -86,9 +75,7 @@ headers! {
 
     /// 29: the offset at a store time.
     SearchOffsetHeader {
-        /// The topic.
         topic: String = "topic",
-        /// The queue.
         queue_id: u32 = "queueId",
         /// In ms since 1970.
         timestamp_ms: i64 = "timestamp",
@@ -98,9 +85,7 @@ headers! {
 
     /// 30, 31 and 32: ends of a queue.
     QueueHeader {
-        /// The topic.
         topic: String = "topic",
-        /// The queue.
         queue_id: u32 = "queueId",
     }
 
@@ -124,7 +109,6 @@ headers! {
 
     /// 35: a client leaves.
     UnregisterClientHeader {
-        /// Its id.
         client_id: String = "clientID",
         /// The producer group that it leaves.
         producer_group: Option<String> = "producerGroup",
@@ -136,7 +120,6 @@ headers! {
     SendBackHeader {
         /// Where the message lies in the commit log.
         offset: i64 = "offset",
-        /// The group.
         group: String = "group",
         /// 0: the broker chooses the delay. Less than 0: the message is not retried.
         delay_level: i32 = "delayLevel" or_zero,
@@ -150,7 +133,6 @@ headers! {
 
     /// 38, 40, 203 and 208: a consumer group.
     ConsumerGroupHeader {
-        /// The group.
         consumer_group: String = "consumerGroup",
         /// 208: only this topic.
         topic: Option<String> = "topic",
@@ -158,21 +140,17 @@ headers! {
 
     /// 202, 215, 300 and 351: a topic.
     TopicHeader {
-        /// The topic.
         topic: String = "topic",
     }
 
     /// 204: a producer group.
     ProducerGroupHeader {
-        /// The group.
         producer_group: String = "producerGroup",
     }
 
     /// 222: lets a group continue from another offset.
     ResetOffsetHeader {
-        /// The group.
         group: String = "group",
-        /// The topic.
         topic: String = "topic",
         /// Only this queue. Missing or negative: all queues.
         queue_id: Option<i32> = "queueId",
@@ -187,9 +165,7 @@ headers! {
 
     /// 221 and 223: the offsets that the members of a group have in a topic.
     ConsumerStatusHeader {
-        /// The topic.
         topic: String = "topic",
-        /// The group.
         group: String = "group",
         /// 223: only this client.
         client_id: Option<String> = "clientAddr",
@@ -197,9 +173,7 @@ headers! {
 
     /// 307 and 309: one member of a consumer group.
     ConsumerClientHeader {
-        /// The group.
         consumer_group: String = "consumerGroup",
-        /// The client.
         client_id: String = "clientId",
         /// 309: the offset id of the message that it is to consume.
         message_id: Option<String> = "msgId",
@@ -237,7 +211,6 @@ headers! {
 
     /// 207: delete a consumer group's settings.
     DeleteGroupHeader {
-        /// The group.
         group_name: String = "groupName",
         /// Whether to delete its offsets too.
         clean_offset: bool = "cleanOffset",

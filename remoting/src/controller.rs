@@ -39,17 +39,13 @@ headers! {
         cluster_name: String = "clusterName",
         /// The group.
         broker_name: String = "brokerName",
-        /// The broker.
         broker_id: u64 = "brokerId",
-        /// Its address.
         broker_address: String = "brokerAddress",
     }
 
     /// The master of a group, in the answers to 1002, 1003 and 1004, and in 1008.
     MasterHeader {
-        /// Its id.
         id: Option<u64> = "masterBrokerId",
-        /// Its address.
         address: Option<String> = "masterAddress",
         /// Brokers ignore a master whose epoch is not above the last one that they know.
         master_epoch: Option<i32> = "masterEpoch",
@@ -87,7 +83,6 @@ headers! {
         cluster_name: String = "clusterName",
         /// The group.
         broker_name: String = "brokerName",
-        /// The id.
         broker_id: u64 = "appliedBrokerId",
         /// `address;time`, by which a repeated claim is recognized.
         check_code: String = "registerCheckCode",

@@ -156,6 +156,7 @@ macro_rules! headers {
         $(
             $(#[$doc])*
             #[derive(Debug, Clone, Default, PartialEq, Eq)]
+            #[allow(missing_docs, reason = "many fields say all by their names")]
             pub struct $header {
                 $($(#[$field_doc])* pub $field: $kind,)+
             }

@@ -11,9 +11,7 @@ use crate::fields::headers;
 headers! {
     /// 100: set a value of the KV configuration.
     PutKvConfigHeader {
-        /// Its namespace.
         namespace: String = "namespace",
-        /// Its key.
         key: String = "key",
         /// Its value. RocketMQ accepts a request without one.
         value: Option<String> = "value",
@@ -21,15 +19,12 @@ headers! {
 
     /// The answer to 101.
     GetKvConfigResponseHeader {
-        /// The value.
         value: Option<String> = "value",
     }
 
     /// 102: delete a value.
     DeleteKvConfigHeader {
-        /// Its namespace.
         namespace: String = "namespace",
-        /// Its key.
         key: String = "key",
     }
 
@@ -61,26 +56,20 @@ headers! {
     RegisterBrokerResponseHeader {
         /// The master's `host:port` for replication.
         ha_server_addr: Option<String> = "haServerAddr",
-        /// The master's address.
         master_addr: Option<String> = "masterAddr",
     }
 
     /// 104, by which a broker unregisters, and 322, which asks whether its data version has changed. The
     /// body of 322 is a [`DataVersion`](crate::body::DataVersion).
     BrokerIdentityHeader {
-        /// Its name.
         broker_name: String = "brokerName",
-        /// Its address.
         broker_addr: String = "brokerAddr",
-        /// Its cluster.
         cluster_name: String = "clusterName",
-        /// Its id.
         broker_id: u64 = "brokerId",
     }
 
     /// 205 and 327, which take write permission from a broker's topics, and give it back.
     WritePermHeader {
-        /// Its name.
         broker_name: String = "brokerName",
     }
 
@@ -98,7 +87,6 @@ headers! {
 
     /// 216: delete a topic.
     DeleteTopicHeader {
-        /// The topic.
         topic: String = "topic",
         /// Deletes it only from the brokers of this cluster. An empty name stands for all clusters.
         cluster_name: Option<String> = "clusterName",
@@ -107,7 +95,6 @@ headers! {
     /// 217: create a topic on registered brokers. The body has its queues in a
     /// [`TopicRouteData`](crate::body::TopicRouteData).
     RegisterTopicHeader {
-        /// The topic.
         topic: String = "topic",
     }
 
@@ -119,13 +106,9 @@ headers! {
 
     /// 904: a broker's heartbeat.
     BrokerHeartbeatHeader {
-        /// Its cluster.
         cluster_name: String = "clusterName",
-        /// Its address.
         broker_addr: String = "brokerAddr",
-        /// Its name.
         broker_name: String = "brokerName",
-        /// Its id.
         broker_id: Option<u64> = "brokerId",
         /// The controller's epoch.
         epoch: Option<i32> = "epoch",

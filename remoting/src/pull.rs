@@ -19,11 +19,8 @@ pub mod sys_flag {
 headers! {
     /// The header of a pull.
     PullHeader {
-        /// Group of the consumer.
         consumer_group: String = "consumerGroup",
-        /// Topic to read.
         topic: String = "topic",
-        /// Queue to read.
         queue_id: i32 = "queueId",
         /// First offset that is wanted.
         queue_offset: i64 = "queueOffset",

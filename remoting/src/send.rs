@@ -10,6 +10,7 @@ macro_rules! send_header {
     ($($(#[$doc:meta])* $field:ident: $kind:ty = $long:literal | $short:literal, $read:ident;)+) => {
         /// The header of a send, whose fields have long or one-letter names.
         #[derive(Debug, Clone, Default, PartialEq, Eq)]
+        #[allow(missing_docs, reason = "many fields say all by their names")]
         pub struct SendHeader {
             $($(#[$doc])* pub $field: $kind,)+
         }
@@ -35,9 +36,7 @@ macro_rules! send_header {
 }
 
 send_header! {
-    /// Group of the producer.
     producer_group: String = "producerGroup" | "a", read;
-    /// Topic to store to.
     topic: String = "topic" | "b", read;
     /// Topic whose configuration is copied if the topic is new, `TBW102`.
     default_topic: String = "defaultTopic" | "c", text_or_empty;
@@ -59,7 +58,6 @@ send_header! {
     unit_mode: bool = "unitMode" | "k", read;
     /// The maximum number of retries, only for retry topics.
     max_reconsume_times: Option<i32> = "maxReconsumeTimes" | "l", number_if_given;
-    /// Whether the body is a batch.
     batch: bool = "batch" | "m", read;
     /// From 4.9.5 on: name of the broker that is meant.
     broker_name: Option<String> = "bname" | "n", read;

@@ -111,7 +111,6 @@ pub(crate) enum AccessAction {
     },
 }
 
-/// What a credential allows.
 #[derive(Debug, Args)]
 pub(crate) struct AllowedOptions {
     /// What it allows

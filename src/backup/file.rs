@@ -39,7 +39,7 @@ impl FileKind {
         if PACKED.iter().any(|magic| bytes.starts_with(magic)) {
             return Some(Self::Packed);
         }
-        // This leaves the same of every indentation and encoding.
+        // Only visible ASCII is kept, so indentation and encoding do not matter.
         bytes.retain(u8::is_ascii_graphic);
         let beginnings: [(&[u8], _); 3] = [
             (b"SIGNPOSTBACKUP", Self::Backup),

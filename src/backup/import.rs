@@ -25,7 +25,6 @@ const WRITES_AT_ONCE: usize = 16;
 /// This many routes are read in one call. Their names fit into a query, however long they are.
 const ROUTES_AT_ONCE: usize = 40;
 
-/// One call.
 #[derive(derive_more::Display)]
 enum Change<'d> {
     #[display("key {key:?} of namespace {namespace:?}")]
@@ -48,7 +47,6 @@ impl Change<'_> {
     }
 }
 
-/// What was written.
 #[derive(Debug, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Imported {

@@ -205,7 +205,6 @@ async fn save(options: &Save, format: Format) -> Result<(), Failure> {
     Ok(output::answer(format, &summary, || summary.line(&options.out.file, "is saved"))?)
 }
 
-/// What a backup holds.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Summary {

@@ -22,7 +22,6 @@ pub(crate) struct BrokerAccess {
     signing_key_file: Option<PathBuf>,
 }
 
-/// How brokers are reached.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum BrokerTls {
     /// In plain text

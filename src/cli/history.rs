@@ -20,9 +20,7 @@ const WAIT: Duration = Duration::from_secs(20);
 const PAUSE: Duration = Duration::from_secs(1);
 /// The most that a replica answers at once.
 const LIMIT_MAX: u64 = 1_000;
-/// How many topics a line names.
 const TOPICS_NAMED: usize = 3;
-/// How many brokers a sentence names.
 const BROKERS_NAMED: usize = 5;
 
 /// Shows the last changes of brokers, topics, KV configuration, access control and members

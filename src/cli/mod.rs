@@ -68,7 +68,6 @@ pub(crate) struct Global {
     pub(crate) output: Format,
 }
 
-/// The commands.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     Dev(dev::DevArgs),

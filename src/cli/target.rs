@@ -127,7 +127,6 @@ impl Target {
         &self.access.tls
     }
 
-    /// A client of these replicas.
     pub(crate) fn client(&self) -> Result<Client, Failure> {
         let options = ClientOptions { call_timeout: self.timeout, ..ClientOptions::default() };
         let client = self.access.client(&self.replicas(), options)?;

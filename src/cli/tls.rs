@@ -71,7 +71,6 @@ impl TlsOptions {
         }
     }
 
-    /// The option that an error is about.
     fn option_of(&self, error: &TlsError) -> &'static str {
         let file = match error {
             TlsError::File { path, .. } | TlsError::Content { path, .. } => path,

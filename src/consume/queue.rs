@@ -125,7 +125,7 @@ impl QueueReader {
     pub(super) async fn follow(self, names: Names, topic: String, mut queues: Vec<Queue>) {
         let mut masters = BTreeMap::<String, Arc<Mutex<Master>>>::new();
         let (mut known, mut reading) = (BTreeSet::new(), JoinSet::new());
-        // In a queue that is found later, all is new that has come since now.
+        // With `--from latest`, a queue that is found later is read from the time at which this command started.
         let (mut begin, later) = match self.from {
             StartAt::Earliest => (Place::First, Place::First),
             StartAt::Latest => (Place::End, Place::Time(Utc::now().timestamp_millis())),

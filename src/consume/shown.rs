@@ -38,7 +38,6 @@ pub(super) struct ShownMessage {
 }
 
 impl ShownMessage {
-    /// A message of this broker.
     pub(super) fn of(message: &StoredMessage, broker: &str) -> Self {
         let plain = decompress(message.sys_flag, &message.body, BODY_BYTES_MAX);
         let body_problem = plain.as_ref().err().map(ToString::to_string);

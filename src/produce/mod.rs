@@ -116,7 +116,6 @@ pub(crate) struct ProduceArgs {
     pub(crate) retries: u32,
 }
 
-/// How bodies are compressed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Compress {
     /// Not at all
@@ -257,7 +256,7 @@ pub(crate) async fn run(options: ProduceArgs, format: Format) -> Result<u8, Fail
     let mut report = job.tally.lock();
     report.finish(count.or(stopped_at.map(|(read, _)| read)), elapsed);
     output::answer(format, &*report, || report.to_string())?;
-    // That the input was bad or cut short does not make known what became of the messages before.
+    // An input error must not hide exit code 2, which says that some sends have an unknown outcome.
     let code = report.exit_code();
     input.map(|()| code).map_err(|error| Failure { code: code.max(FAILED), ..error.into() })
 }

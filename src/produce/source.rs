@@ -28,7 +28,6 @@ pub(super) enum MessageSource {
 }
 
 impl MessageSource {
-    /// What the options ask for.
     pub(super) async fn open(options: &ProduceArgs) -> Result<Self, Failure> {
         let Some(path) = &options.input else {
             let body: Bytes = match &options.body {
@@ -175,7 +174,7 @@ impl Lines {
 
     /// The next line with its end; empty at the end of the file.
     async fn utf16(&mut self, encoding: Encoding) -> io::Result<Vec<u8>> {
-        let damaged = || io::Error::other("it begins as UTF-16, and a later letter is none");
+        let damaged = || io::Error::other("it begins as UTF-16, but a later character is invalid");
         let mut units = Vec::new();
         // Each unit becomes a byte at least.
         while units.len() <= BODY_BYTES_MAX + 2 && units.last() != Some(&u16::from(b'\n')) {

@@ -55,7 +55,6 @@ impl Tally {
         Self { topic: topic.to_owned(), acknowledged: true, ..Self::default() }
     }
 
-    /// Counts one send.
     pub(super) fn count(&mut self, outcome: &Result<Sent, SendError>, latency: Duration) {
         match outcome {
             Ok(sent) => self.sent(std::slice::from_ref(sent), latency),

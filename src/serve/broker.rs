@@ -144,7 +144,7 @@ pub(crate) async fn prepare(options: &BrokerArgs) -> Result<Prepared, Failure> {
     Ok(Prepared { config, keys, names, dialer, security })
 }
 
-/// The address of this machine that its way to the name cluster begins at: what RocketMQ's brokers
+/// The local address from which this machine reaches the name cluster. It is the one that RocketMQ's brokers
 /// take, too. Connecting a datagram socket sends nothing.
 async fn own_host(replicas: &[String]) -> Option<IpAddr> {
     for replica in replicas {

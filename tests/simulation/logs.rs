@@ -52,7 +52,6 @@ pub(crate) fn is_excused(host: HostId) -> bool {
     EXCUSED.lock().get(&host).is_some_and(|excuses| *excuses > 0)
 }
 
-/// What there was to complain of.
 pub(crate) fn complaints() -> Vec<String> {
     COMPLAINTS.lock().clone()
 }

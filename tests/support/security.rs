@@ -31,7 +31,6 @@ impl Certificates {
         certificates
     }
 
-    /// The directory of the authority.
     pub(crate) fn authority(&self) -> &Path {
         self.0.path()
     }

@@ -48,7 +48,6 @@ impl Default for Settings {
 }
 
 impl Settings {
-    /// One replica.
     pub(crate) fn single() -> Self {
         Self { replicas: 1, ..Self::default() }
     }

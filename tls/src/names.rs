@@ -18,7 +18,6 @@ pub fn replica_name(id: u64) -> String {
     format!("{id}{REPLICA_DOMAIN}")
 }
 
-/// Whether the name marks a replica.
 pub(crate) fn is_replica(name: &str) -> bool {
     let number = name.strip_suffix(REPLICA_DOMAIN);
     number.is_some_and(|number| number.parse::<u64>().is_ok())

@@ -36,7 +36,7 @@ pub(crate) fn provider() -> Arc<CryptoProvider> {
     Arc::clone(&PROVIDER)
 }
 
-/// Lets every client in that has the key of its certificate. Who it is, `Loaded::names_of` finds out: a client with a
+/// Lets every client in that has the key of its certificate. `Loaded::names_of` identifies it later: a client with a
 /// certificate of somebody else's authority is anonymous, not refused.
 #[derive(Debug)]
 pub(crate) struct AnyClient(pub(crate) Arc<dyn ClientCertVerifier>);
@@ -87,7 +87,6 @@ impl ClientCertVerifier for AnyClient {
 pub(crate) enum ServerAnywhere {
     /// The replicas of the trusted authority.
     Replica(Arc<WebPkiServerVerifier>),
-    /// All.
     Any,
 }
 

@@ -58,7 +58,6 @@ pub(super) fn is_foreign(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::AlreadyExists
 }
 
-/// A connection to the master.
 pub(super) struct MasterLink<'a> {
     service: &'a Arc<Service>,
     replication: &'a Replication,

@@ -20,7 +20,6 @@ use crate::store::read::Reader;
 
 /// Connections at once. A group has at most 64 members.
 const CONNECTIONS_MAX: usize = 128;
-/// The most bytes of one block.
 const BLOCK_BYTES: u64 = 256 * 1024;
 /// Bytes that are no further from the end of the log were written just now, and are read without waiting for the disk.
 const RECENT_BYTES: u64 = 4 * 1024 * 1024;

@@ -203,7 +203,6 @@ impl InSync {
         ))
     }
 
-    /// The size of the set.
     pub(super) fn size(&self) -> usize {
         self.agreed.len()
     }

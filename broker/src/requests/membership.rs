@@ -19,7 +19,6 @@ use crate::service::Service;
 
 /// Largest body of a heartbeat, in bytes: what a client says of itself is kept as long as it stays.
 const HEARTBEAT_BYTES_MAX: usize = 1024 * 1024;
-/// Longest client id, in bytes.
 const CLIENT_ID_BYTES_MAX: usize = 1024;
 
 impl Service {

@@ -24,7 +24,6 @@ use crate::service::{Service, check_writable};
 use crate::store::{StoreError, bare_message};
 use crate::topics::{Topic, TopicTable};
 
-/// The maximum number of messages of one batch.
 const MAX_BATCH_MESSAGES: usize = 4096;
 /// The initial capacity for the properties that the broker adds.
 const OUR_PROPERTIES_BYTES: usize = 80;

@@ -15,7 +15,6 @@ use crate::service::{Service, check_writable};
 
 /// The first retry waits as long as this level; each further one a level longer.
 const FIRST_LEVEL: i32 = 3;
-/// Queues of a dead-letter topic.
 const DEAD_LETTER_QUEUES: u32 = 1;
 
 impl Service {

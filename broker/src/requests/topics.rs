@@ -79,7 +79,6 @@ impl Service {
         Ok(done().with_body(topic_stats_and_rate(&table.await?, rate)))
     }
 
-    /// A queue of this broker.
     pub(super) fn queue(&self, topic: &str, queue_id: i32) -> QueueRef {
         QueueRef { broker_name: self.config.name.clone(), queue_id, topic: topic.to_owned() }
     }

@@ -262,7 +262,6 @@ impl Derived {
     }
 }
 
-/// Directory of a queue.
 pub(super) fn queue_directory(topic: &str, queue_id: i32) -> String {
     format!("{QUEUES_DIRECTORY}/{}/{queue_id}", directory_name(topic))
 }

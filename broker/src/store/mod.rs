@@ -254,7 +254,6 @@ struct PendingMessages {
 }
 
 impl PendingMessages {
-    /// Where the messages are stored.
     fn offsets(&self) -> Vec<MessageOffsets> {
         let placed = self.messages.iter().map(|message| {
             let StoredMessage { queue_offset, physical_offset, .. } = *message;

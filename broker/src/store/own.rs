@@ -33,7 +33,6 @@ pub(super) enum Kind<'a> {
     TableChange,
 }
 
-/// What a message is.
 pub(super) fn kind(message: &StoredMessage) -> Kind<'_> {
     match &*message.topic {
         DELETION_TOPIC => Kind::Deletion(std::str::from_utf8(&message.body).unwrap_or_default()),

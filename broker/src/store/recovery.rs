@@ -28,11 +28,9 @@ pub(super) type OnBatch<'a> = &'a mut dyn FnMut(&[StoredMessage], u64) -> Result
 pub(super) enum Refusal {
     /// The content of the log is wrong.
     Wrong(String),
-    /// An operation has failed.
     Failed(StoreError),
 }
 
-/// What a replay found.
 #[derive(Default)]
 pub(super) struct Replayed {
     /// Offset at which the next record will lie.

@@ -16,7 +16,6 @@ use super::segment::BLANK_BYTES;
 use super::writer::{OpenBatch, Writer, WriterCommand, WriterRole};
 use super::{AppendFuture, IoContext, Store, StoreError, own};
 
-/// What a log holds.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct LogState {
     pub(crate) epochs: Epochs,

@@ -15,7 +15,6 @@ use crate::durable;
 /// Name of the file in the data directory.
 const REPLICA_FILE: &str = "replica";
 
-/// What the file holds.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct ReplicaFile {

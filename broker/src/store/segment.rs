@@ -23,7 +23,6 @@ pub(super) const MAX_BATCH_BYTES: usize = BATCH_BYTES + MAX_APPEND_BYTES + MARK_
 pub(super) struct Segment {
     /// Log offset of its first byte.
     pub(super) start: u64,
-    /// Its size in bytes.
     pub(super) bytes: u64,
     pub(super) file: FileHandle,
 }

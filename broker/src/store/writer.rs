@@ -22,7 +22,6 @@ use super::{AppendRequest, IoContext, OnMessage, StoreError, StoreOptions, io_er
 /// The memory of a buffer that has grown beyond this is freed after use.
 const KEPT_BYTES: usize = 1024 * 1024;
 
-/// What the writer is asked for.
 pub(super) enum WriterCommand {
     Append(AppendRequest),
     /// Do this between two batches.

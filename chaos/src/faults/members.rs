@@ -135,7 +135,6 @@ async fn remove(testbed: &Testbed, id: NodeId) -> Result<(), Error> {
     Ok(())
 }
 
-/// A step of a change.
 #[derive(Debug)]
 enum Step {
     Add(NodeId, String),

@@ -9,7 +9,6 @@ use crate::random::Random;
 /// Access control is to be enforced most of the time, so its changes are this many times as far apart as other faults.
 const ACCESS_GAPS: u64 = 10;
 
-/// A fault to come.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct PlannedFault {
     pub(super) kind: FaultKind,

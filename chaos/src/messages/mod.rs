@@ -41,7 +41,6 @@ use crate::random::Random;
 use crate::scenario::{RunRequest, Scenario};
 use crate::stored;
 
-/// The topic of all messages.
 const TOPIC: &str = "chaos-messages";
 /// The group of the consumer processes.
 const GROUP: &str = "chaos-members";

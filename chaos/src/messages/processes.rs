@@ -30,7 +30,6 @@ pub(super) struct Target {
     node: Option<NodeId>,
 }
 
-/// What a process runs.
 #[derive(Debug)]
 pub(super) enum Program {
     Replica(NodeId),

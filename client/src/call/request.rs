@@ -17,7 +17,6 @@ pub(crate) enum RequestKind {
     Read,
     /// Yes, because the name service recognises a repetition by its incarnation and seq.
     Idempotent,
-    /// No.
     Once,
 }
 
@@ -61,7 +60,6 @@ pub(crate) struct Request {
 }
 
 impl Request {
-    /// A read (`GET`).
     pub(crate) fn read(path: impl Into<String>, floor: Floor) -> Self {
         Self { path: path.into(), floor, chooses_replica: true, ..Self::default() }
     }
@@ -86,7 +84,6 @@ impl Request {
         if holds { Self { kind: RequestKind::Idempotent, ..self } } else { self }
     }
 
-    /// Adds a body.
     pub(crate) fn body<T: Serialize>(self, body: &T) -> Self {
         let bytes = serde_json::to_vec(body).expect("every body of the API can be written as JSON");
         Self { body: bytes.into(), ..self }

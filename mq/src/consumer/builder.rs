@@ -27,7 +27,6 @@ use crate::error::{Error, check_group, check_name};
 /// RocketMQ's default for the retries of a message.
 const RETRIES: u32 = 16;
 
-/// What a consumer was told.
 #[derive(Debug, SmartDefault)]
 pub(super) struct Settings {
     pub(super) group: String,

@@ -63,7 +63,6 @@ impl Mark {
     }
 }
 
-/// The marks of one queue.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Marks {
     /// The latest one at the last check. Those that were read since may already belong to a new topic.

@@ -10,7 +10,6 @@ use super::credential::{AccessRole, BrokerPattern, Credential, Proof};
 use super::sealing::SealedSecret;
 use crate::routes::command::Name;
 
-/// The settings of the access table.
 #[derive(Debug, Clone, SmartDefault, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct AccessSettings {
     #[default(AccessMode::Open)]

@@ -20,7 +20,6 @@ const SEARCH_INTERVAL: Duration = Duration::from_secs(60);
 /// Who, from which host, by which call.
 type CallKey = (Identity, Option<IpAddr>, String);
 
-/// The refused calls of one replica.
 #[derive(Debug, Default)]
 pub(crate) struct RefusedCalls {
     calls: BTreeMap<CallKey, Occurrences>,
@@ -55,7 +54,6 @@ impl RefusedCalls {
         }
     }
 
-    /// All calls that are remembered.
     pub(crate) fn list(&mut self, now: Instant) -> Vec<RefusedCall> {
         self.forget_old(now);
         let age_ms = |at: Instant| milliseconds(now.saturating_duration_since(at));

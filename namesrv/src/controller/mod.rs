@@ -109,7 +109,6 @@ impl Controller {
         clock.0
     }
 
-    /// The memory of the leader of this term.
     fn memory(&self, term: Term) -> MutexGuard<'_, LeaderMemory> {
         let mut memory = self.memory.lock();
         if memory.term != term {

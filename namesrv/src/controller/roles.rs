@@ -28,7 +28,6 @@ pub(super) struct RoleWaiters {
     first: Notify,
 }
 
-/// The roles of this group.
 pub(crate) fn roles_of(name: &str, group: &Group, tables: &RouteTables) -> GroupRoles {
     // Only a master that has taken its role may be copied from.
     let registered = tables.registrations_in(&group.cluster, name).find(|live| {

@@ -33,7 +33,6 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 const RECORD_INTERVAL: Duration = Duration::from_secs(300);
 /// How long the changes of one group may take.
 const DEADLINE: Duration = Duration::from_secs(2);
-/// How many groups are changed at once.
 const GROUPS_AT_ONCE: usize = 128;
 
 impl NameService {

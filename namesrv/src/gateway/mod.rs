@@ -188,7 +188,6 @@ impl Handler for Gateway {
     }
 }
 
-/// The response for an error.
 fn failed(error: &ServiceError) -> RemotingCommand {
     RemotingCommand::error(error.wire().code, error.remark())
 }

@@ -16,7 +16,6 @@ use crate::routes::RouteView;
 
 /// The field by which a client asks for the brokers of one zone only.
 const ZONE_MODE: &str = "__ZONE_MODE";
-/// The field that names the zone.
 const ZONE_NAME: &str = "__ZONE_NAME";
 
 /// The fast path for nearly all requests: 105 for a topic that exists, if the answer may come from this

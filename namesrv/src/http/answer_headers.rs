@@ -36,7 +36,6 @@ static CONSISTENCY: HeaderName = HeaderName::from_static(headers::CONSISTENCY);
 /// Room for the headers of the API, and for those that hyper adds.
 const HEADERS_MAX: usize = 12;
 
-/// What the headers of an answer say.
 #[derive(Debug, Clone)]
 pub(super) struct AnswerHeaders {
     pub(super) freshness: Freshness,
@@ -46,7 +45,6 @@ pub(super) struct AnswerHeaders {
 }
 
 impl AnswerHeaders {
-    /// An answer with these headers and this body, as JSON.
     pub(super) fn json(&self, body: impl Serialize) -> Response {
         self.added_to(Json(body))
     }

@@ -28,7 +28,6 @@ pub(super) const EXTRA_IDLE_MAX: Duration = Duration::from_secs(2);
 /// The log warns at most this often that all slots are taken.
 const WARNING_INTERVAL_S: u64 = 30;
 
-/// The slots of one listener.
 pub(super) struct ConnectionSlots {
     regular: Arc<Semaphore>,
     extra: Arc<Semaphore>,

@@ -27,7 +27,6 @@ struct RequestLabels {
     status: u16,
 }
 
-/// The label `route`.
 type RouteLabel = [(&'static str, &'static str); 1];
 
 /// The metrics of the HTTP API, and the registry of all metrics.
@@ -95,7 +94,6 @@ impl Metrics {
         route.seconds.get_or_init(seconds).observe(elapsed.as_secs_f64());
     }
 
-    /// The exposition.
     pub(super) fn encode(&self) -> Result<String, std::fmt::Error> {
         let mut text = String::new();
         prometheus_client::encoding::text::encode(&mut text, &self.registry)?;

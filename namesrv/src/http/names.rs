@@ -38,13 +38,11 @@ fn consists_of(name: &str, others: &[u8]) -> bool {
         && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || others.contains(&byte))
 }
 
-/// A topic's name.
 pub(super) fn topic(field: impl Display, name: &str) -> Checked {
     let expected = "a topic's name: 1 to 255 of the characters a-z A-Z 0-9 % _ | -";
     require(consists_of(name, b"%_|-"), field, expected)
 }
 
-/// A broker's or a cluster's name.
 pub(super) fn broker_or_cluster(field: impl Display, name: &str) -> Checked {
     let expected = "a name: 1 to 255 of the characters a-z A-Z 0-9 % _ | - .";
     require(consists_of(name, b"%_|-."), field, expected)

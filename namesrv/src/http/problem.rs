@@ -17,7 +17,6 @@ use crate::errors::{Missing, ServiceError, WireError};
 /// `Retry-After` of an overloaded replica, in seconds.
 const RETRY_AFTER_S: u64 = 1;
 
-/// What a handler returns.
 pub(super) type HttpResult<T = Response> = Result<T, HttpError>;
 
 /// Why a request failed. Its text is the problem's detail.
@@ -54,7 +53,6 @@ pub(super) enum HttpError {
 }
 
 impl HttpError {
-    /// The problem details.
     pub(super) fn problem(&self) -> Problem {
         let (status, reason, field) = match self {
             Self::Service(error) => return of_service(error),

@@ -287,7 +287,6 @@ pub(super) fn holder_of_token(api: &ApiState, token: &str) -> Option<Identity> {
     }
 }
 
-/// The token in `Authorization: Bearer …`.
 fn bearer_token(headers: &HeaderMap) -> Option<&str> {
     let value = header_text(headers, header::AUTHORIZATION)?;
     let (scheme, token) = value.trim().split_once(' ')?;

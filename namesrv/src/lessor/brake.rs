@@ -30,7 +30,6 @@ enum BrakeState {
     Released,
 }
 
-/// The share of brokers that are missing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Display)]
 #[display("{missing} of {registered} recently registered brokers are missing")]
 pub(super) struct MissingShare {
@@ -62,7 +61,6 @@ impl BrakeVerdict {
     }
 }
 
-/// The brake of one leader.
 #[derive(Debug)]
 pub(super) struct Brake {
     config: BrakeConfig,

@@ -14,7 +14,6 @@ use tokio::time::Instant;
 
 use crate::routes::command::BrokerKey;
 
-/// The lease of one registration.
 #[derive(Debug)]
 struct Lease {
     epoch: Index,

@@ -60,7 +60,6 @@ impl NameService {
         (probed.len() == probes.len()).then_some(probed)
     }
 
-    /// Which connections of these brokers this replica has.
     pub(crate) fn connection_states(&self, keys: &[BrokerKey]) -> Vec<ConnectionState> {
         let view = self.published.load();
         let connections = self.liveness.connections.lock();

@@ -143,7 +143,6 @@ impl RouteCache {
         *self.entries.write().unwrap_or_else(PoisonError::into_inner) = Entries::default();
     }
 
-    /// How many bytes it takes.
     pub(super) fn bytes(&self) -> usize {
         self.read().bytes
     }

@@ -9,7 +9,6 @@ use crate::routes::{BrokerData, QueueData, RouteView, WRITE};
 /// The brokers of a group look each other up through topics with this prefix. These routes show no acting master.
 const SYNC_MEMBER_PREFIX: &str = "rmq_sys_SYNC_BROKER_MEMBER_";
 
-/// How a route is written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct RouteForm {
     /// With bare integer keys, as stock name servers answer clients before 4.9.4; else standard

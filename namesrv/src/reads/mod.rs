@@ -59,7 +59,6 @@ pub(crate) struct ReadOptions {
     pub(crate) deadline: Instant,
 }
 
-/// A wait for a change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct WaitForChange {
     /// A change after this index ends the wait. The answer is never older than this index.

@@ -26,7 +26,6 @@ impl Content {
         self.hashes.get(topic).copied()
     }
 
-    /// How many topics there are.
     pub(crate) fn len(&self) -> usize {
         self.hashes.len()
     }
@@ -100,7 +99,6 @@ pub struct Difference<'a> {
 }
 
 impl<'a> Difference<'a> {
-    /// Whether nothing differs.
     pub(crate) fn is_empty(&self) -> bool {
         self.topics.is_empty() && self.gone.is_empty() && !self.rest_changed
     }

@@ -18,7 +18,6 @@ const BROKERS_LISTED: usize = 3;
 /// How details about a broker with id 0 begin.
 const MASTER: &str = "the master";
 
-/// What has happened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Action {
     Registered,

@@ -15,7 +15,6 @@ use super::row::{Name, Registration, Row};
 use super::tables::RouteTables;
 use super::write::replace;
 
-/// How many groups there may be.
 const GROUPS_MAX: usize = 10_000;
 
 impl Registration {

@@ -32,7 +32,6 @@ pub(crate) struct Event {
     pub(crate) summary: Summary,
     /// The first of the topics whose queues have changed.
     pub(crate) topics: Vec<Name>,
-    /// How many there are.
     pub(crate) topic_count: usize,
 }
 

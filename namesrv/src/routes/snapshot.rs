@@ -198,7 +198,6 @@ fn content_records(live: &Arc<Registration>) -> impl Iterator<Item = Record> + S
     })
 }
 
-/// Packs records into sections.
 fn pack(records: impl Iterator<Item = Record>) -> impl Iterator<Item = Section> {
     let frame = |record| {
         let bytes = codec::encode(&record)

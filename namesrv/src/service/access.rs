@@ -21,7 +21,6 @@ use crate::errors::{ServiceError, Unavailable};
 use crate::log_limit::LogLimit;
 use crate::machine::PublishedTables;
 
-/// What one replica has for access control.
 pub(crate) struct AccessControl {
     published: Arc<PublishedTables>,
     alarms: Arc<Alarms>,

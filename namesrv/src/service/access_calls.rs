@@ -29,7 +29,6 @@ impl AdmittedCaller {
         self.change_access(change, deadline).await
     }
 
-    /// Adds a proof to a credential.
     pub(crate) async fn add_proof(
         &self,
         credential: String,

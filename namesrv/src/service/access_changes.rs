@@ -20,7 +20,6 @@ const PATIENCE: Duration = Duration::from_secs(2);
 const NAME_BYTES_MAX: usize = 255;
 /// The SecretKey of the administrator in RocketMQ's sample files.
 const SHIPPED_SECRET: &str = "12345678";
-/// How many credentials there may be.
 const CREDENTIALS_MAX: usize = 10_000;
 /// How many proofs, and how many patterns of broker names, a credential may have.
 const PARTS_MAX: usize = 100;

@@ -85,7 +85,6 @@ calls! {
 }
 
 impl AdmittedCaller {
-    /// The name service that is called.
     pub(crate) fn service(&self) -> &Arc<NameService> {
         &self.service
     }

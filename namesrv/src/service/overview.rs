@@ -24,7 +24,6 @@ pub(crate) enum NoState {
 }
 
 impl NameService {
-    /// The state of this replica.
     pub(super) fn replica_state(&self) -> ReplicaState {
         let (status, view) = (self.status(), self.published.load());
         let mut problems = self.alarms.own_problems();

@@ -19,7 +19,6 @@ pub(crate) struct SigningSecrets {
     decrypting: Mutex<()>,
 }
 
-/// The secrets of one table.
 #[derive(Default)]
 struct DecryptedSecrets {
     table: Arc<AccessTable>,

@@ -30,7 +30,6 @@ const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 /// How long one topic at one broker may take.
 const DEADLINE: Duration = Duration::from_secs(5);
-/// How many brokers are told at once.
 const BROKERS_AT_ONCE: usize = 64;
 
 /// When a broker that has not confirmed is told again.

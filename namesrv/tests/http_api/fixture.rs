@@ -27,7 +27,6 @@ const CREDENTIALS: [(&str, &str, &str); 4] = [
     ("admin", "admin", ""),
 ];
 
-/// The token of one of these credentials.
 pub(crate) fn token_of(credential: &str) -> String {
     format!("a-token-of-{credential}")
 }

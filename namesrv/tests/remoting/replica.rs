@@ -151,7 +151,6 @@ impl Peer {
     }
 }
 
-/// The registration of a stock broker with this id.
 pub(crate) fn stock_broker(name: &str, id: u64, address: &str, topics: &[&str]) -> Register {
     let (key, address) = (BrokerKey { id, ..master(name) }, address.to_owned());
     let protocol = Protocol::Remoting;
@@ -171,7 +170,6 @@ pub(crate) fn remark(answer: RemotingCommand, code: i32) -> String {
     answer.remark.expect("a remark")
 }
 
-/// A body as text.
 pub(crate) fn text(answer: &RemotingCommand) -> &str {
     std::str::from_utf8(&answer.body).expect("UTF-8")
 }

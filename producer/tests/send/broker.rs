@@ -72,7 +72,6 @@ impl Broker {
         SENDS.into_iter().map(|code| self.requests(code).len()).sum()
     }
 
-    /// Requests of this code.
     pub(crate) fn requests(&self, code: i32) -> Vec<RemotingCommand> {
         self.state.requests.lock().iter().filter(|request| request.code == code).cloned().collect()
     }

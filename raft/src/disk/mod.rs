@@ -39,7 +39,6 @@ impl Table {
 /// (`disk/sled/database.rs`).
 pub const VALUE_BYTES_MAX: usize = 16 * 1024;
 
-/// The largest mark, in bytes.
 pub(crate) const MARK_BYTES_MAX: usize = 256;
 
 /// A boxed future of a disk's operation.

@@ -16,7 +16,6 @@ pub(crate) enum Purpose {
     Log,
     /// Heartbeats only.
     Heartbeat,
-    /// Snapshots.
     Snapshot,
     /// Read indices and the application's calls.
     Call,
@@ -43,7 +42,6 @@ pub struct Hello {
     pub to: Option<NodeId>,
     /// The disk to which the membership binds that replica.
     pub to_disk: Option<Uuid>,
-    /// What the connection is for.
     pub(crate) purpose: Purpose,
 }
 
@@ -76,7 +74,6 @@ pub enum MemberRole {
 /// What a replica tells others about itself.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(crate) struct ReplicaInfo {
-    /// The number of the replica.
     pub(crate) id: NodeId,
     pub(crate) disk_id: Uuid,
     /// The uuid of its cluster, if it belongs to one.
@@ -106,7 +103,6 @@ impl ReplicaInfo {
     }
 }
 
-/// The answer to a [`Hello`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum HelloReply {
     Accepted(ReplicaInfo),

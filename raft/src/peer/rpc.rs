@@ -233,7 +233,6 @@ impl PeerClient {
     }
 }
 
-/// The bytes of all commands in an append.
 fn command_bytes(append: &Append) -> usize {
     let bytes = |entry: &Entry| match &entry.payload {
         EntryPayload::Normal(command) => command.0.len(),

@@ -76,7 +76,6 @@ impl Status {
         self.members.iter().any(|member| member.id == id)
     }
 
-    /// The numbers of the members that have this role.
     pub(crate) fn ids_with(&self, role: MemberRole) -> impl Iterator<Item = NodeId> {
         self.members.iter().filter(move |member| member.role == role).map(|member| member.id)
     }

@@ -100,7 +100,6 @@ fn stopped() -> io::Error {
     io::Error::other("the store is closed")
 }
 
-/// The state of the task.
 struct FlushState {
     log: Arc<RaftLog>,
     /// The mark that was written last.

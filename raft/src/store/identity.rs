@@ -35,7 +35,6 @@ pub(crate) struct Identity {
 pub(crate) struct Home {
     /// The cluster's id, which was created at the bootstrap.
     pub(crate) cluster: Uuid,
-    /// The cluster's name.
     pub(crate) cluster_name: String,
     /// This replica's number in it.
     pub(crate) node_id: NodeId,
@@ -67,7 +66,6 @@ impl IdentityStore {
         Ok(IdentityStore { disk: Arc::clone(disk), flusher: flusher.clone(), identity })
     }
 
-    /// The identity as it is now.
     pub(crate) fn get(&self) -> Identity {
         self.identity.lock().clone()
     }

@@ -114,7 +114,6 @@ impl RaftLog {
 }
 
 impl LogContents {
-    /// Whether the log has this entry, and it is written.
     fn is_written(&self, entry: LogId) -> bool {
         self.last >= Some(entry)
             && self.unwritten.first().is_none_or(|first| first.log_id.index > entry.index)

@@ -27,7 +27,6 @@ use crate::types::{
 const VERSION: u8 = 3;
 const HEADER_BYTES: usize = 5;
 
-/// The largest body of a record.
 pub(super) const BODY_BYTES_MAX: usize = VALUE_BYTES_MAX - HEADER_BYTES;
 
 /// The single records of [`Table::Meta`].

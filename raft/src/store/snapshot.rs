@@ -30,7 +30,6 @@ use crate::disk::{Disk, FailStopDisk, Table, invalid_data};
 use crate::machine::Section;
 use crate::types::{LogId, SnapshotMeta, TypeConfig};
 
-/// The largest chunk.
 pub(crate) const CHUNK_BYTES_MAX: usize = BODY_BYTES_MAX;
 
 /// The largest section ([`Machine::freeze`](crate::machine::Machine::freeze)).
@@ -48,7 +47,6 @@ pub(crate) type Snapshot = openraft::alias::SnapshotOf<TypeConfig, SnapshotData>
 /// The size and the digests by which a receiver verifies a snapshot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SnapshotHeader {
-    /// The number of chunks.
     pub(crate) chunks: u32,
     /// Their bytes together.
     pub(crate) bytes: u64,
@@ -249,14 +247,12 @@ impl SnapshotStore {
         }))
     }
 
-    /// Begins a new snapshot.
     pub(crate) fn begin(&self) -> SnapshotWriter {
         let number = self.next_number.fetch_add(1, Ordering::Relaxed);
         let chunks = Chunks::new(&self.disk, &self.sweeper, number);
         SnapshotWriter { chunks, flusher: self.flusher.clone(), written: ChunkTotals::default() }
     }
 
-    /// The current snapshot.
     pub(crate) fn current(&self) -> Option<Snapshot> {
         self.current.lock().clone()
     }

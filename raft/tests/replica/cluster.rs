@@ -244,7 +244,6 @@ impl Cluster {
         self.open(config, disk, listener).await
     }
 
-    /// Starts a replica on a disk of the test.
     pub(crate) async fn start_on(&mut self, config: Config, disk: impl Disk) -> Node {
         let listener = self.listener(config.node_id).await;
         self.open(config, disk, listener).await.expect("it starts")
@@ -311,7 +310,6 @@ pub(crate) async fn until_all_read(nodes: &[Node], wanted: &[&str]) {
     }
 }
 
-/// Takes the leader out of `nodes`.
 pub(crate) async fn take_leader(nodes: &mut Vec<Node>) -> Node {
     let id = leader(&*nodes).await.id();
     nodes.remove(nodes.iter().position(|node| node.id() == id).expect("it is there"))

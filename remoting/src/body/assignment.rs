@@ -12,13 +12,11 @@ bodies! {
     pub AssignmentQuery {
         /// The member that asks.
         client_id: String = "clientId";
-        /// The group.
         consumer_group: String = "consumerGroup";
         /// Clustering or broadcasting.
         message_model: String = "messageModel";
         /// RocketMQ's name of the rule by which queues are assigned.
         strategy_name: String = "strategyName";
-        /// The topic.
         topic: String = "topic";
     }
 }

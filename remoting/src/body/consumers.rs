@@ -26,22 +26,16 @@ bodies! {
     /// RocketMQ's `MessageQueue`: a queue of a topic on a broker.
     #[derive(Default, PartialOrd, Ord, Deserialize)]
     pub QueueRef {
-        /// The broker.
         broker_name: String = "brokerName";
-        /// The queue.
         queue_id: i32 = "queueId";
-        /// The topic.
         topic: String = "topic";
     }
 
     /// The body of 41 and 42: queues that a client wants to lock or to unlock.
     #[derive(Default)]
     pub LockBatch {
-        /// The client.
         client_id: String = "clientId";
-        /// Its group.
         consumer_group: String = "consumerGroup";
-        /// The queues.
         mq_set: Vec<QueueRef> = "mqSet", list(QUEUES_MAX, object);
     }
 }

@@ -17,6 +17,7 @@ macro_rules! bodies {
     )+) => {$(
         $(#[$attribute])*
         #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
+        #[allow(missing_docs, reason = "many fields say all by their names")]
         $visibility struct $body {
             $($(#[$field_attribute])* #[serde(rename = $name)] $visibility $field: $kind,)+
         }

@@ -28,7 +28,6 @@ bodies! {
         /// Whether the group begins at the oldest message.
         #[default(true)]
         consume_from_min_enable: bool = "consumeFromMinEnable";
-        /// The group.
         group_name: String = "groupName";
         /// Whether members are told when others come and go.
         #[default(true)]

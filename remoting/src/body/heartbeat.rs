@@ -22,9 +22,7 @@ bodies! {
     pub Heartbeat {
         /// The client, which may be a member of several groups.
         client_id: String = "clientID";
-        /// Its consumer groups.
         consumer_data_set: Vec<ConsumerData> = "consumerDataSet", list(GROUPS_MAX, object);
-        /// Its producer groups.
         producer_data_set: Vec<ProducerData> = "producerDataSet", list(GROUPS_MAX, object);
     }
 
@@ -35,11 +33,9 @@ bodies! {
         consume_from_where: String = "consumeFromWhere", enum_name;
         /// `CONSUME_ACTIVELY` (pull), `CONSUME_PASSIVELY` (push), `CONSUME_POP`.
         consume_type: String = "consumeType", enum_name;
-        /// The group.
         group_name: String = "groupName";
         /// `CLUSTERING` or `BROADCASTING`.
         message_model: String = "messageModel", enum_name;
-        /// What it subscribes to.
         subscription_data_set: Vec<Subscription> =
             "subscriptionDataSet", list(SUBSCRIPTIONS_MAX, object);
         /// Whether it belongs to a unit.
@@ -49,7 +45,6 @@ bodies! {
     /// A producer group.
     #[derive(Default)]
     pub ProducerData {
-        /// The group.
         group_name: String = "groupName";
     }
 
@@ -66,9 +61,7 @@ bodies! {
         sub_string: String = "subString";
         /// Grows with each change: milliseconds, or nanoseconds in Go.
         sub_version: i64 = "subVersion";
-        /// The tags.
         tags_set: Vec<String> = "tagsSet", list(TAGS_MAX, exactly);
-        /// The topic.
         topic: String = "topic";
     }
 

@@ -38,7 +38,6 @@ bodies! {
     pub BrokerMemberGroup {
         /// The addresses by broker id.
         broker_addrs: Table<i64, String> = "brokerAddrs", table(ADDRESSES_MAX, exactly);
-        /// The broker name.
         broker_name: String = "brokerName";
         /// The cluster, as the request named it.
         cluster: String = "cluster";
@@ -47,7 +46,6 @@ bodies! {
     /// RocketMQ's `GetBrokerMemberGroupResponseBody`: the answer to 901.
     #[derive(Default)]
     pub MemberGroupAnswer {
-        /// The group.
         group: BrokerMemberGroup = "brokerMemberGroup", object;
     }
 }

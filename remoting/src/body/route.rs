@@ -28,15 +28,12 @@ bodies! {
     /// RocketMQ's `QueueData`: the queues of a topic on one broker.
     #[derive(Default)]
     pub QueueData {
-        /// The broker name.
         broker_name: String = "brokerName";
         /// 4 read, 2 write, 1 inherit.
         perm: i32 = "perm";
-        /// Queues that consumers read.
         read_queue_nums: i32 = "readQueueNums";
         /// RocketMQ's topic system flag. Java before 4.9 and Go call it `topicSynFlag`.
         topic_sys_flag: i32 = "topicSysFlag" | "topicSynFlag";
-        /// Queues that producers write.
         write_queue_nums: i32 = "writeQueueNums";
     }
 
@@ -45,9 +42,7 @@ bodies! {
     pub BrokerData {
         /// Addresses by broker id. 0 is the master, -1 a member of a DLedger group that has no leader.
         broker_addrs: Table<i64, String> = "brokerAddrs", table(ADDRESSES_MAX, exactly);
-        /// The broker name.
         broker_name: String = "brokerName";
-        /// Its cluster.
         cluster: String = "cluster";
         /// 5.x: whether the slave with the smallest id may act as master. Name servers before 5.0 leave it out.
         #[serde(skip_serializing_if = "Option::is_none")]

@@ -16,17 +16,14 @@ bodies! {
     /// The defaults are those of RocketMQ's class.
     #[derive(SmartDefault)]
     pub TopicConfig {
-        /// Whether the topic is ordered.
         order: bool = "order";
         /// 4 read, 2 write, 1 inherit, 8 priority (unused).
         #[default(6)]
         perm: i32 = "perm";
-        /// Queues that consumers read.
         #[default(16)]
         read_queue_nums: i32 = "readQueueNums";
         /// Bit 0: a unit topic; bit 1: it has unit subscriptions.
         topic_sys_flag: i32 = "topicSysFlag";
-        /// Queues that producers write.
         #[default(16)]
         write_queue_nums: i32 = "writeQueueNums";
     }
@@ -47,7 +44,6 @@ bodies! {
         /// `__global__`.
         #[default("__global__")]
         scope: String = "scope";
-        /// The topic.
         topic: String = "topic";
         /// How many queues the topic has on all brokers.
         total_queues: i32 = "totalQueues";

@@ -20,7 +20,6 @@ const READ_BYTES: usize = 1024;
 
 /// A connection before its first frame.
 pub(crate) struct Opening {
-    /// Its number.
     pub(crate) id: u64,
     /// The address at the other end of the socket.
     pub(crate) peer: SocketAddr,

@@ -62,7 +62,6 @@ impl TimeLimits {
         }
     }
 
-    /// The peer has read everything.
     pub(super) fn peer_has_read(&mut self) {
         self.unread_since = None;
     }

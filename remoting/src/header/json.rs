@@ -16,7 +16,6 @@ use crate::ext::MAX_EXT_FIELDS;
 use crate::raw_json::{for_each_field, text_of};
 use crate::{ExtFields, FrameError, HeaderKind, Language, RemotingCommand};
 
-/// Appends the header of a command.
 pub(crate) fn encode(command: &RemotingCommand, dst: &mut BytesMut) {
     encode_before_id(command, dst);
     put_number(dst, "", command.opaque);

@@ -26,7 +26,6 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 const WARN_ABOVE: usize = 80;
 const WARN_AGAIN_BELOW: usize = 70;
 
-/// The slots of one server.
 pub(super) struct ConnectionSlots {
     free: Arc<Semaphore>,
     limits: ServerLimits,
@@ -35,7 +34,6 @@ pub(super) struct ConnectionSlots {
 
 #[derive(Default)]
 struct UsedSlots {
-    /// By the connection's number.
     connections: HashMap<u64, OpenConnection>,
     /// Whether the server has warned that few slots are free.
     has_warned: bool,

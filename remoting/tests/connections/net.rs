@@ -130,7 +130,6 @@ impl<At> Running<At> {
         (&mut self.done).await.unwrap();
     }
 
-    /// How many requests it has begun.
     pub(crate) fn begun(&self) -> usize {
         self.handler.begun.load(Ordering::SeqCst)
     }

@@ -39,7 +39,6 @@ impl Capture {
         files.filter_map(|file| file.to_str()?.strip_suffix(".txt").map(Self::load)).collect()
     }
 
-    /// The answer's body.
     fn answer_body(&self) -> &[u8] {
         &self.answer.as_ref().expect("it has an answer").body
     }

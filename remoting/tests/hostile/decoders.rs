@@ -54,7 +54,6 @@ macro_rules! bodies {
     };
 }
 
-/// All of them.
 pub(crate) fn all() -> Vec<Decoder> {
     [frames(), proxy_headers(), messages(), client_bodies(), name_server_bodies(), headers()]
         .concat()

@@ -12,7 +12,6 @@ use signpost_testkit::memory::measured;
 
 use crate::{BESIDES_BYTES, FACTOR, MEMORY, ONE_AT_A_TIME, inflated_bytes};
 
-/// How things are named.
 type Naming = fn(&str, usize) -> String;
 
 /// As in a company's cluster.

@@ -29,7 +29,6 @@ impl Operator {
     pub(crate) const ALL: [Self; 3] = [Self::Http, Self::CommandLine, Self::Mqadmin];
 }
 
-/// What is to be done with a topic.
 #[derive(Debug, Clone)]
 pub(crate) enum Change {
     /// Created or changed on these brokers.

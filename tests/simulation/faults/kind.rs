@@ -2,7 +2,6 @@
 
 macro_rules! kinds {
     ($($(#[$doc:meta])* $kind:ident = $name:literal, $from:literal .. $to:literal;)*) => {
-        /// A kind of fault.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
         pub(crate) enum FaultKind {
             $($(#[$doc])* $kind,)*
@@ -25,9 +24,7 @@ macro_rules! kinds {
 }
 
 kinds! {
-    /// The leader crashes.
     LeaderKilled = "leader killed", 50 .. 1500;
-    /// A follower crashes.
     FollowerKilled = "follower killed", 50 .. 1500;
     /// A follower crashes, and is away until the others have long forgotten the entries that it lacks.
     FollowerAway = "follower away", 4000 .. 8000;
@@ -73,10 +70,7 @@ kinds! {
     ClientsCut = "clients cut off", 200 .. 1500;
     /// A replica's syncs take long.
     SlowDisk = "slow disk", 200 .. 1500;
-    /// A write to the disk fails.
     FailingWrite = "failing write", 200 .. 1200;
-    /// A sync of the disk fails.
     FailingSync = "failing sync", 200 .. 1200;
-    /// The disk is full.
     DiskFull = "disk full", 200 .. 1200;
 }

@@ -117,7 +117,6 @@ struct Active {
     leader: Option<(Term, NodeId)>,
 }
 
-/// The faults of a run.
 pub(crate) struct Faults {
     random: Random,
     /// Kinds still to come before any comes again.
@@ -221,7 +220,6 @@ impl Faults {
         tracing::info!(fault = kind.name(), ?leader, "fault begins");
     }
 
-    /// Ends the fault that there is, if there is one.
     fn end(&mut self, targets: &mut Targets) {
         let Some(Active { kind, course, leader, .. }) = self.active.take() else {
             return;

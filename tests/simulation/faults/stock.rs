@@ -38,7 +38,6 @@ struct Handle {
     close: watch::Sender<()>,
 }
 
-/// The stock brokers of a run.
 pub(super) struct StockBrokers {
     random: Random,
     killed: u64,

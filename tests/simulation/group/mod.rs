@@ -32,7 +32,6 @@ const HOLDS_MS: (u64, u64) = (20, 4_000);
 /// The first stream of random numbers for processes. Others have lower ones.
 const FIRST_STREAM: u64 = 1_000_000;
 
-/// The group of a run.
 pub(crate) struct BrokerGroup {
     seed: u64,
     random: Random,

@@ -15,7 +15,6 @@ use signpost_chaos::random::Random;
 
 use super::stream::{Nic, Stream, address};
 
-/// The number of a host.
 pub(crate) type HostId = u64;
 
 pub(super) type PipeId = u64;
@@ -366,7 +365,6 @@ impl Net {
         });
     }
 
-    /// Changes the link from one host to another.
     pub(crate) fn set_link(&self, from: HostId, to: HostId, change: impl FnOnce(&mut Link)) {
         let mut state = self.state();
         let link = state.link(from, to);

@@ -40,7 +40,6 @@ impl Cluster {
         self.replan(id, |plan| drop(plan.options.insert(name.to_owned(), value.to_string())));
     }
 
-    /// The options with which it is started.
     pub(crate) fn options_of(&self, id: u64) -> Vec<String> {
         self.local.replica_args(id, &self.replica(id)).split_off(1)
     }

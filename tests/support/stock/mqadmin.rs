@@ -46,7 +46,6 @@ impl Mqadmin {
         Self { program, name_servers: cluster.namesrv_addr() }
     }
 
-    /// One call.
     pub(crate) async fn try_call(&mut self, words: &[&str]) -> Printed {
         let line = [words, &["-n", &self.name_servers]].concat().join("\t");
         let answer = self.program.ask(&line, CALL_TIMEOUT).await;

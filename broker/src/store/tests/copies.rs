@@ -19,7 +19,6 @@ fn raw(store: &Store) -> Vec<u8> {
     bytes
 }
 
-/// What a master's log holds.
 struct MasterLog {
     bytes: Vec<u8>,
     state: LogState,

@@ -6,7 +6,6 @@ use super::story::{key, ms, operation, put, refused, register, truth, wrote};
 use crate::checks::access::check;
 use crate::history::{Call, FIRST_INTRUDER, Operation, Outcome, Renewal};
 
-/// The operator of a replica.
 const OPERATOR: Identity = Identity::Operator { replica: 1 };
 
 /// Whoever has shown the certificate of this credential.

@@ -13,7 +13,6 @@ fn renewed(began: u64) -> Operation {
     operation(call, Outcome::Answered(answer), began, began + 10)
 }
 
-/// A list of brokers at this index.
 fn listed(there: bool, index: u64, began: u64) -> Operation {
     story::listed(there.then_some(1), index, began, began + 10)
 }

@@ -110,7 +110,6 @@ impl<C: Clone> ConnectionRequests<C> {
         }
     }
 
-    /// Records the end of a connection.
     pub(super) fn end(&mut self, id: u64) {
         self.connections.remove(&id);
     }
@@ -181,7 +180,6 @@ impl Registrations {
         }
     }
 
-    /// Records the end of a connection.
     pub(in crate::gateway) fn ended(&self, connection: &Connection, ended: &Ended) {
         tracing::debug!(
             peer = %connection.peer(), connection = connection.id(), reason = %ended.reason,

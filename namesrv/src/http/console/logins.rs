@@ -22,7 +22,6 @@ use crate::http::ApiState;
 use crate::http::request::holder_of_token;
 use crate::http::token::random_text;
 
-/// How long a login lasts.
 pub(super) const LOGIN_LASTS: Duration = Duration::from_secs(8 * 3_600);
 /// How many logins one token has at most. A further one ends the oldest of them, and never that of somebody else.
 pub(super) const LOGINS_OF_TOKEN_MAX: usize = 32;

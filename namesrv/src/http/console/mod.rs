@@ -55,7 +55,6 @@ const ICON: &str = "/console/icon.svg";
 /// How many pages may follow the changes at once.
 const STREAMS_MAX: usize = 256;
 
-/// What is at a path.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Target {
     Page(Section),
@@ -123,12 +122,10 @@ impl Console {
     }
 }
 
-/// All paths of the console.
 pub(super) fn paths() -> impl Iterator<Item = &'static str> {
     PATHS.into_iter().map(|(path, ..)| path)
 }
 
-/// A router with these paths.
 pub(super) fn router() -> Router<Api> {
     let streams = ConcurrencyLimit::new(STREAMS_MAX, "open pages of the console");
     let roles = calls().into_iter().map(|(method, path, role)| (format!("{method} {path}"), role));

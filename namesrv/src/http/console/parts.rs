@@ -127,7 +127,6 @@ pub(super) fn is_found(name: &str, wanted: &str) -> bool {
     wanted.is_empty() || name.windows(wanted.len()).any(|part| part.eq_ignore_ascii_case(wanted))
 }
 
-/// One page of a list.
 pub(super) struct Paged<T> {
     pub(super) rows: Vec<T>,
     pub(super) total: usize,

@@ -200,7 +200,6 @@ impl ConnectionTable {
         self.brokers.get(key).filter(|history| history.epoch() >= Some(epoch))?.listen_host
     }
 
-    /// Whether this broker listens at this host.
     pub(crate) fn is_listen_host(&self, key: &BrokerKey, host: IpAddr) -> bool {
         self.brokers.get(key).is_some_and(|history| history.listen_host == Some(host))
     }

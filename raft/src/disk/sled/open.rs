@@ -21,7 +21,6 @@ const FLUSH_BYTES_MIN: u64 = 1024 * 1024;
 pub(super) const LOCK_WAIT: Duration = Duration::from_secs(2);
 const LOOK_INTERVAL: Duration = Duration::from_millis(5);
 
-/// The file that keeps the mark.
 const MARK_FILE: &str = "synced";
 const DATA_FILE: &str = "db";
 const SETTINGS_FILE: &str = "conf";

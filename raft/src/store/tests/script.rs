@@ -15,7 +15,6 @@ use crate::store::machine::MachineStore;
 use crate::store::{Store, index_of};
 use crate::types::{Entry, LogId, Vote};
 
-/// What a store holds.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct Held {
     pub(super) vote: Option<Vote>,
@@ -66,7 +65,6 @@ impl Script {
         script
     }
 
-    /// Performs this many operations.
     pub(super) async fn run(&mut self, operations: usize) -> io::Result<()> {
         for _ in 0..operations {
             self.step().await?;

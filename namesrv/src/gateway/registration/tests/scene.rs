@@ -45,7 +45,6 @@ pub(super) struct Replica {
     pub(super) service: Arc<NameService>,
     registrations: Arc<Registrations>,
     arrivals: mpsc::UnboundedSender<DuplexStream>,
-    /// Stops the server.
     pub(super) stop: CancellationToken,
 }
 
@@ -202,7 +201,6 @@ impl ClusterScene {
         self.leader().service.reads().view_unchecked()
     }
 
-    /// What the leader has proposed.
     pub(super) fn proposed(&self) -> Vec<RouteCommand> {
         self.leader().log.proposed()
     }
