@@ -112,7 +112,7 @@ impl Shared {
         loop {
             let now = Instant::now();
             if now >= launch_at && now < launch_before {
-                let next = self.replicas.lock().next(now, &tried);
+                let next = self.replicas.lock().next(&tried);
                 if let Some(endpoint) = next {
                     tried.push(endpoint.number);
                     let until = self.attempt_deadline(request, now, deadline);

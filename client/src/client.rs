@@ -30,8 +30,8 @@ pub(crate) use tables::waiting_request;
 /// A client of one name cluster. Clones share connections, the remembered index and history.
 ///
 /// A client that was given several replicas follows the cluster's members, so it also finds replicas that replace
-/// those. Each answer says whether the membership has changed. A client of a single replica does this only while it keeps
-/// a lease or watches routes. A client with an admin token asks only the replicas that it was given.
+/// those. Each answer says whether the membership has changed. A client of a single replica, or with an admin token, does
+/// this only once it has kept a lease, watched routes or joined a group. Every client asks those that a removed replica names.
 #[derive(derive_more::Debug, Clone)]
 #[debug("Client {{ replicas: {:?}, .. }}", self.replicas())]
 pub struct Client {

@@ -124,7 +124,11 @@ impl Endpoint {
                 .await
                 .map_err(|error| Cause::NoAnswer(format!("{replica}: {error}")))?
                 .to_bytes();
-            self.put_idle(sender, options);
+            match status {
+                // Behind a load balancer, only a new connection can reach another replica.
+                StatusCode::MISDIRECTED_REQUEST => self.idle.lock().clear(),
+                _ => self.put_idle(sender, options),
+            }
             return Ok(RawAnswer { status, headers, freshness, body, unread: None });
         }
     }
@@ -153,10 +157,7 @@ impl Endpoint {
     async fn take_idle(&self, options: &Options) -> Option<Sender> {
         loop {
             let (mut sender, since) = self.idle.lock().pop()?;
-            if since.elapsed() <= options.max_idle
-                && !sender.is_closed()
-                && sender.ready().await.is_ok()
-            {
+            if since.elapsed() <= options.max_idle && sender.ready().await.is_ok() {
                 return Some(sender);
             }
         }

@@ -229,7 +229,7 @@ impl WatchTask {
             if generation != table.generation {
                 return;
             }
-            let chosen = self.client.shared.replicas.lock().next(Instant::now(), &[]);
+            let chosen = self.client.shared.replicas.lock().next(&[]);
             let Some(endpoint) = chosen else { return };
             // This is a clone, so `run` still sees a change on its own receiver.
             let mut wanted = self.wanted.clone();
@@ -262,7 +262,7 @@ impl WatchTask {
             let raw = self.client.shared.attempt_once(&request, Arc::clone(endpoint)).await?;
             self.client.look_for_members(&raw);
             let age = raw.freshness.quorum_age_ms.map(Duration::from_millis);
-            // A replica that has had no quorum since its start tells no age. The time since the last full read stands in.
+            // A replica that has had no quorum since its start reports no age. Use the time since the last full read.
             let age = age.or(raw.headers.contains_key(headers::INDEX).then(|| begun.elapsed()));
             if age.is_some_and(|age| age > self.options.max_quorum_age) {
                 self.client.shared.replicas.lock().lacks_quorum(endpoint.number);

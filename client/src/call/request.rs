@@ -17,6 +17,7 @@ pub(crate) enum RequestKind {
     Read,
     /// Yes, because the name service recognises a repetition by its incarnation and seq.
     Idempotent,
+    /// No.
     Once,
 }
 

@@ -9,7 +9,7 @@ use crate::call::Request;
 use crate::types::headers::encode_name;
 use crate::types::{DrainChanged, DrainList, Events, Explanation, PutDrain};
 
-/// Which changes [`Client::events`] asks for. What is None does not matter.
+/// Which changes [`Client::events`] asks for. A field that is `None` filters nothing.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct EventQuery {
     /// The first changes after this log index. `None` means the last ones.

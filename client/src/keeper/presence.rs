@@ -24,7 +24,7 @@ pub(super) struct Presence {
 }
 
 impl Presence {
-    /// Shows the presence of each registration that `status` tells of.
+    /// Keeps a presence request open for the current epoch in `status`.
     pub(super) async fn run(self, mut status: watch::Receiver<LeaseStatus>) {
         loop {
             let registered = status.wait_for(|status| status.epoch.is_some()).await;

@@ -283,6 +283,8 @@ impl Lease {
                 self.phase = Phase::Stopped(StopCause::Superseded);
             }
             Refusal::Gone | Refusal::OtherHistory => {
+                // A restored cluster may have the registration from its backup.
+                self.may_be_registered |= refusal == Refusal::OtherHistory && self.epoch.is_some();
                 (self.epoch, self.held_until) = (None, None);
                 self.need_registration();
                 if matches!(kind, SentRequest::Register) {
@@ -319,11 +321,11 @@ impl Lease {
 
     fn leaving_refused(&mut self, now: Duration, refusal: Refusal) {
         match refusal {
-            // That registration is gone. A later one with an unknown outcome may have been executed. It is removed by
+            // That epoch is gone, but a later registration or one from a backup may be there. It is removed by
             // its incarnation alone.
-            Refusal::Gone if self.epoch.is_some() => self.epoch = None,
+            Refusal::Gone | Refusal::OtherHistory if self.epoch.is_some() => self.epoch = None,
             // What is registered now belongs to another process.
-            Refusal::Gone | Refusal::Superseded(_) | Refusal::OtherHistory => {
+            Refusal::Gone | Refusal::Superseded(_) => {
                 self.phase = Phase::Stopped(StopCause::Asked { unregistered: true });
             }
             Refusal::Stale(highest) => {
@@ -331,7 +333,7 @@ impl Lease {
                 self.back_off_write(now, None);
             }
             Refusal::NotDone(pause) => self.back_off_write(now, pause),
-            Refusal::Unknown => self.back_off_write(now, None),
+            Refusal::Unknown | Refusal::OtherHistory => self.back_off_write(now, None),
         }
     }
 

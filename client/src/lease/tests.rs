@@ -247,6 +247,15 @@ fn leaving_unregisters_under_a_higher_seq_until_it_is_acknowledged() {
 }
 
 #[test]
+fn a_restored_cluster_may_have_the_registration_so_it_is_told_of_the_stop() {
+    let mut lease = live();
+    let (at, _) = refuse(&mut lease, ms(10), Refusal::OtherHistory);
+    lease.leave();
+    let (at, _) = refuse(&mut lease, at, Refusal::OtherHistory);
+    assert!(matches!(next_sent(&mut lease, at).1, Outgoing::Unregister { epoch: None, .. }));
+}
+
+#[test]
 fn who_was_never_registered_takes_nobody_away_when_it_leaves() {
     let gone = Step::Stopped(StopCause::Asked { unregistered: true });
     let mut unsent = lease();

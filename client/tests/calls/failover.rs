@@ -156,6 +156,18 @@ async fn a_removed_replica_is_dropped_and_the_one_it_names_is_asked() {
     assert_eq!(client.replicas(), ["r0:1", "r1:1", "r2:1"]);
     let at_removed = fake.seen(&Method::GET, "/v1/routes");
     assert_eq!(at_removed.iter().filter(|seen| seen.replica == 0).count(), 1, "asked no more");
+    fake.set_mode(2, Mode::Dead);
+    client.route("t", ReadMode::Linearizable).await.expect("r0 may be a load balancer");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_that_only_writes_does_not_return_to_a_hung_replica() {
+    let fake = FakeCluster::new(3);
+    fake.set_mode(0, Mode::Hung);
+    let client = fake.client(Options::default());
+    client.put_kv("n", "k", "v", None).await.expect_err("it must not be repeated");
+    sleep(Duration::from_secs(60)).await;
+    client.put_kv("n", "k", "v", None).await.expect("another replica is asked");
 }
 
 #[tokio::test(start_paused = true)]
