@@ -35,7 +35,7 @@ struct Moment {
 #[serde(rename_all = "camelCase")]
 struct Kept {
     passed_ms: i64,
-    /// When it was so.
+    /// When `passed_ms` had this value.
     at: Moment,
 }
 

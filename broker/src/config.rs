@@ -222,6 +222,7 @@ impl BrokerConfig {
         }
     }
 
+    /// The first one is that of level 1.
     pub(crate) fn delay_levels_ms(&self) -> Vec<i64> {
         let ms = |delay: &Duration| i64::try_from(delay.as_millis()).unwrap_or(i64::MAX);
         self.delay_levels.iter().map(ms).collect()

@@ -24,7 +24,7 @@ pub struct Proxy {
     source: IpAddr,
     #[debug(skip)]
     servers: Servers,
-    /// It goes on over restarts, so that a client then reaches another server.
+    /// Counts connections across restarts, so that a client then reaches another server.
     turn: Arc<AtomicUsize>,
     is_cut: watch::Sender<bool>,
     accepting: Mutex<JoinSet<()>>,

@@ -67,7 +67,7 @@ impl Client {
     /// Deletes a topic, on its brokers and in the name service.
     ///
     /// # Errors
-    /// One of them did not delete it. Calling again is safe.
+    /// One of them did not delete it, or a broker has no master. Calling again is safe.
     pub async fn delete_topic(&self, topic: &str) -> Result<(), Error> {
         check_name("topic", topic, MAX_TOPIC_BYTES)?;
         let servers = match &self.names {
@@ -79,7 +79,7 @@ impl Client {
         let (route, brokers) =
             (servers.route(topic).await?.unwrap_or_default(), self.brokers(None));
         for broker in &route.broker_datas {
-            // Its master would return, and register the topic again.
+            // An absent master would register the topic again when it returns.
             let away = || Error::NoRoute(format!("broker {} has no master", broker.broker_name));
             let address = broker.master().ok_or_else(away)?;
             brokers.call(address, about_topic(request::DELETE_TOPIC_IN_BROKER, topic)).await?;

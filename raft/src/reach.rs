@@ -117,7 +117,7 @@ fn recommended_times(round_trip: Duration) -> (Duration, Duration, Duration) {
 }
 
 /// The longest round trip at which a leader keeps its leadership, with some room for the disk and for other work. After
-/// it was exceeded it is lower, so that a value near it is not reported again and again.
+/// a report of a slow network the limit is lower, so that a round trip near it is not reported repeatedly.
 fn round_trip_max(election_timeout_min: Duration, was_slow: bool) -> Duration {
     answer_timeout(election_timeout_min) / 5 * if was_slow { 3 } else { 4 }
 }

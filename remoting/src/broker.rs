@@ -51,7 +51,7 @@ headers! {
         consumer_group: String = "consumerGroup",
         topic: String = "topic",
         queue_id: u32 = "queueId",
-        /// The next offset that it will consume.
+        /// The next offset that the group will consume.
         commit_offset: i64 = "commitOffset",
     }
 
@@ -212,7 +212,7 @@ headers! {
     /// 207: delete a consumer group's settings.
     DeleteGroupHeader {
         group_name: String = "groupName",
-        /// Whether to delete its offsets too.
+        /// Whether to delete the group's offsets too.
         clean_offset: bool = "cleanOffset",
     }
 }

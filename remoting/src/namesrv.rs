@@ -13,7 +13,7 @@ headers! {
     PutKvConfigHeader {
         namespace: String = "namespace",
         key: String = "key",
-        /// Its value. RocketMQ accepts a request without one.
+        /// RocketMQ accepts a request without a value.
         value: Option<String> = "value",
     }
 

@@ -126,18 +126,18 @@ pub(crate) struct AllowedOptions {
 #[derive(Debug, Default, Args)]
 pub(crate) struct ProofOptions {
     /// Make a secret, and show it once
-    #[arg(long, value_enum, value_name = "KIND", group = "kind_of_proof")]
+    #[arg(long, value_enum, value_name = "KIND", conflicts_with_all = ["import", "certificate_name", "network"])]
     pub(crate) mint: Option<SecretKind>,
     /// Take the signing key in a file of RocketMQ (tools.yml, plain_acl.yml, broker.conf), or in one
     /// with the lines `accessKey: …` and `secretKey: …`; - is stdin
-    #[arg(long, value_name = "FILE", group = "kind_of_proof")]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["certificate_name", "network"])]
     pub(crate) import: Option<PathBuf>,
     /// Take client certificates of the replicas' trusted authority that have this DNS name
-    #[arg(long, value_name = "NAME", group = "kind_of_proof")]
+    #[arg(long, value_name = "NAME", conflicts_with = "network")]
     pub(crate) certificate_name: Option<String>,
     /// Take every caller from this network, such as 10.1.0.0/16: for brokers that can neither sign nor
     /// show a certificate
-    #[arg(long, value_name = "NETWORK", group = "kind_of_proof")]
+    #[arg(long, value_name = "NETWORK")]
     pub(crate) network: Option<Network>,
     /// With --import: which AccessKey, if the file has several
     #[arg(long, value_name = "ACCESSKEY", requires = "import")]

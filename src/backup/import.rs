@@ -146,7 +146,7 @@ async fn check_brokers(client: &Client, document: &Document) -> Result<(), Failu
 }
 
 /// An export from before a topic has grown would take queues away, with the messages that wait in them. One that
-/// was made during `wipeWritePerm`, or while a slave acted as master, would make topics read-only for good.
+/// was made during `wipeWritePerm`, or while a slave acted as master, would make topics read-only permanently.
 async fn check_queues(client: &Client, document: &Document) -> Result<(), Failure> {
     let wanted = &document.topics.0;
     let mut existing = client.topics(ReadMode::Linearizable).await?.value.topics;

@@ -138,7 +138,7 @@ impl Target {
         Ok(client)
     }
 
-    /// The same for calls that only administrators may make.
+    /// A client for calls that only administrators may make.
     pub(crate) fn admin_client(&self) -> Result<Client, Failure> {
         if !self.access.has_proof() {
             return Err(Failure::usage(

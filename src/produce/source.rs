@@ -97,7 +97,7 @@ pub(super) struct Lines {
 
 impl Lines {
     fn of(input: impl AsyncRead + Send + Unpin + 'static, like: Message) -> Self {
-        // The stream ends for good. A terminal reports its end only once, and would block the next read.
+        // `ReaderStream` reads nothing after the first end. A terminal reports its end only once, and would block the next read.
         let reader = Box::new(StreamReader::new(ReaderStream::with_capacity(input, READ_BYTES)));
         Self { reader, like, encoding: None, broken: None, read: 0, is_at_end: false }
     }

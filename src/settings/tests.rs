@@ -63,7 +63,7 @@ fn a_flat_file_gives_the_options_of_the_command_that_runs() {
     assert_eq!(options.peers.len(), 2);
     assert!(options.join);
     for line in ["backup restore file", "backup force-new-cluster"] {
-        with_file(&text, line).expect("it runs with the replica's file");
+        with_file(&text, line).expect("SIGNPOST_CONFIG may name the replica's file");
     }
 }
 
@@ -72,6 +72,7 @@ fn a_flag_wins_over_a_conflicting_option_of_the_file() {
     for (text, line, taken) in [
         ("[migrate.kv]\noverwrite = true", "migrate kv f --keep-existing", 0),
         ("[migrate.kv]\noverwrite = true", "migrate kv f --dry-run", 1),
+        ("[access.add]\nnetwork = '10.0.0.0/8'", "access add x --role admin --mint token", 0),
         ("[topic.create]\nbrokers = 'a'", "topic create t --cluster C", 0),
     ] {
         let values = read(&words_with(line, &file(text))).expect(line).values;

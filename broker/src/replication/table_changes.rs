@@ -37,6 +37,13 @@ impl Service {
         self.share(|| TableChange::Group(name.to_owned(), self.groups.get(name)))
     }
 
+    /// A retry waits outside its topic, and the next master drops it unless the log has that topic before it.
+    pub(crate) async fn share_topic_if_new(&self, name: &str) {
+        if self.replication.is_some() && !self.topics.is_acknowledged(name).await {
+            drop(self.share_topic(name));
+        }
+    }
+
     /// Resets a consumer group's offsets in a topic, and waits until the slaves have that.
     pub(crate) async fn reset_and_share(
         &self,

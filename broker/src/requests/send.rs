@@ -92,6 +92,7 @@ impl Service {
         self.name_cluster.wait_until_routed(&send.header.topic).await?;
         self.wait_until_deletion_is_confirmed(&send.header.topic).await?;
         if is_retry(&send.header) {
+            self.share_topic_if_new(&send.header.topic).await;
             for message in &mut send.messages {
                 self.divert_retry(send.header.max_reconsume_times, message).await?;
                 if message.topic != send.header.topic {

@@ -74,10 +74,7 @@ impl Service {
             self.wait_until_deletion_is_confirmed(&message.topic).await?;
             let topic = self.ensure_topic(&message.topic, queues).await?;
             check_writable(&message.topic, &topic)?;
-            if !self.topics.is_acknowledged(&message.topic).await {
-                // A new topic must precede the retry in the log, or the next master would drop the retry.
-                drop(self.share_topic(&message.topic));
-            }
+            self.share_topic_if_new(&message.topic).await;
             message.queue_id = self.choose_queue(&topic);
         }
         message.reconsume_times = message.reconsume_times.saturating_add(1);

@@ -127,11 +127,7 @@ impl Store {
         };
         if replayed.torn {
             let cut = replayed.cut_messages;
-            tracing::warn!(
-                offset = end,
-                cut,
-                "cut the commit log's torn tail, which was not synced"
-            );
+            tracing::warn!(offset = end, cut, "cut the commit log's torn tail");
         }
         let left = replica.as_ref().map(|file| file.up_to(end));
         if let Some(left) = left.as_ref().filter(|_| left != replica) {

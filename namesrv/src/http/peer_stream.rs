@@ -145,7 +145,7 @@ impl<Io: AsyncRead + AsyncWrite + Unpin> AsyncWrite for PeerStream<Io> {
         if end.as_mut().poll(cx).is_ready() {
             return Poll::Ready(Ok(()));
         }
-        let mut ignored = [0; 4096];
+        let mut ignored = [0; 32 * 1024];
         loop {
             let mut buffer = ReadBuf::new(&mut ignored);
             ready!(Pin::new(&mut this.io).poll_read(cx, &mut buffer))?;

@@ -40,18 +40,13 @@ const STALE_CONNECTION_AFTER_MS: u64 = 5_000;
 pub(crate) enum ConnectionState {
     /// This replica knows of no connection of the broker. Only replicas of the first release use `since`: this replica
     /// has seen every renewal of the epochs that began after that log index.
-    NoConnection {
-        since: Option<Index>,
-    },
+    NoConnection { since: Option<Index> },
+    /// A connection is open.
     Open,
     /// No connection is open, and the broker itself closed all those of `epoch`, the last one that it renewed here.
-    ClosedByBroker {
-        epoch: Index,
-    },
+    ClosedByBroker { epoch: Index },
     /// No connection is open, and one of `epoch` ended in a way that says nothing about the broker.
-    ClosedOtherwise {
-        epoch: Index,
-    },
+    ClosedOtherwise { epoch: Index },
 }
 
 /// The result of dialling a broker's address. Sent between replicas: variants are only ever appended.
@@ -125,6 +120,7 @@ pub(crate) struct Evidence {
 pub(crate) enum Judgement {
     /// Its process has ended.
     Gone,
+    /// It has a connection.
     Connected,
     /// Its lease decides.
     Undecided,

@@ -32,6 +32,7 @@ pub(crate) struct Event {
     pub(crate) summary: Summary,
     /// The first of the topics whose queues have changed.
     pub(crate) topics: Vec<Name>,
+    /// How many topics have changed, including those not in `topics`.
     pub(crate) topic_count: usize,
 }
 

@@ -20,34 +20,27 @@ use crate::types::{LogId, SnapshotMeta, TypeConfig, Vote};
 pub(crate) enum PeerRequest {
     /// AppendEntries of the Raft paper. Without entries it is a heartbeat.
     Append(AppendEntriesRequest<TypeConfig>),
+    /// RequestVote of the Raft paper.
     Vote(VoteRequest<TypeConfig>),
     /// Asks whether the other replica would vote for the sender (Raft thesis, 9.6).
     PreVote(VoteRequest<TypeConfig>),
     /// Leadership transfer (Raft thesis, 3.10).
     Transfer(TransferLeaderRequest<TypeConfig>),
     /// Begins a snapshot. Its chunks follow.
-    SnapshotBegin {
-        vote: Vote,
-        meta: SnapshotMeta,
-        header: SnapshotHeader,
-    },
+    SnapshotBegin { vote: Vote, meta: SnapshotMeta, header: SnapshotHeader },
     /// The next chunk of the snapshot.
     SnapshotChunk(Bytes),
     /// All chunks have been sent: the snapshot is to be installed.
     SnapshotEnd,
     /// Asks the leader for a read index. The sender has just looked up its vote. If leader and sender are a quorum,
     /// that vote confirms the leader, and no round is needed.
-    ReadIndex {
-        vote: Vote,
-    },
+    ReadIndex { vote: Vote },
     /// A call of the application.
     Call(Bytes),
     /// Asks for a sign that the other replica is there.
     Ping,
     /// The sender believes that this leader's process has ended, and asks whether the receiver agrees.
-    LeaderGone {
-        vote: Vote,
-    },
+    LeaderGone { vote: Vote },
 }
 
 impl PeerRequest {
@@ -61,30 +54,29 @@ impl PeerRequest {
     }
 }
 
+/// The response to a [`PeerRequest`].
 #[derive(Serialize, Deserialize)]
 pub(crate) enum PeerResponse {
+    /// To `Append`.
     Append(AppendEntriesResponse<TypeConfig>),
     /// To `Vote` and `PreVote`.
     Vote(VoteResponse<TypeConfig>),
+    /// To `Transfer`.
     Transfer(TransferLeaderResponse<TypeConfig>),
     /// To `SnapshotBegin` and `SnapshotChunk`.
     Received,
     /// To `SnapshotEnd`.
     Snapshot(SnapshotResponse<TypeConfig>),
     /// To `ReadIndex`: a quorum has confirmed this index.
-    ReadIndex {
-        index: Index,
-        term: Term,
-    },
+    ReadIndex { index: Index, term: Term },
     /// To `ReadIndex`: no quorum has confirmed the leader in time.
     NoQuorum,
     /// To `ReadIndex`: this replica does not lead.
     NotLeader,
+    /// To `Call`.
     Call(Bytes),
     /// The sender of the request is not in the membership of this log index.
-    Removed {
-        membership_index: Index,
-    },
+    Removed { membership_index: Index },
     /// To `Ping`. Also to `SnapshotEnd`, again and again while the snapshot is being installed.
     Pong,
     /// This replica has too many calls in progress.
@@ -92,9 +84,7 @@ pub(crate) enum PeerResponse {
     /// This replica cannot answer, because openraft has stopped or its disk has failed. A `Call` was not executed.
     Failed(String),
     /// To `LeaderGone`: this replica agrees. `last` is the last entry of its log.
-    LeaderGone {
-        last: Option<LogId>,
-    },
+    LeaderGone { last: Option<LogId> },
     /// To `LeaderGone`: this replica cannot confirm that the leader is gone.
     LeaderNotGone,
 }

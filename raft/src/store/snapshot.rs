@@ -48,7 +48,7 @@ pub(crate) type Snapshot = openraft::alias::SnapshotOf<TypeConfig, SnapshotData>
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SnapshotHeader {
     pub(crate) chunks: u32,
-    /// Their bytes together.
+    /// The bytes of all chunks together.
     pub(crate) bytes: u64,
     /// XXH3 of the bytes.
     pub(crate) stream_digest: u128,

@@ -62,6 +62,7 @@ impl TimeLimits {
         }
     }
 
+    /// The peer has read everything.
     pub(super) fn peer_has_read(&mut self) {
         self.unread_since = None;
     }
