@@ -9,15 +9,13 @@ use std::sync::Arc;
 
 use serde_json::Value;
 use signpost_client::types::SigningKey;
+use signpost_remoting::signature::SHIPPED_SECRET;
 
 use crate::failure::Failure;
 use crate::text;
 
 /// No file with keys is larger.
 const FILE_BYTES_MAX: u64 = 1 << 20;
-
-/// The secret of every key that RocketMQ ships in these files. Everybody knows it.
-const SHIPPED_SECRET: &str = "12345678";
 
 /// The setting of `broker.conf` that holds a key.
 const BROKERS_OWN_KEY: &str = "innerClientAuthenticationCredentials";

@@ -8,14 +8,13 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use signpost_remoting::body::SubscriptionGroup;
+use signpost_remoting::message::TOOLS_GROUP;
 use signpost_remoting::response;
 
 use crate::names;
 use crate::refused::Refused;
 use crate::table_file::{Table, TableFile, TableVersion};
 
-/// RocketMQ's tools read with this group. It always exists and is not kept: looking at messages changes nothing.
-const TOOLS_GROUP: &str = "TOOLS_CONSUMER";
 /// The maximum number of retries, and queues of a retry topic, that a group may have.
 const SETTING_MAX: i32 = 1024;
 

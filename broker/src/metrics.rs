@@ -19,12 +19,13 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::registry::Registry;
 use signpost_remoting::body::stats::PassedSince;
+use signpost_remoting::message::RETRY_PREFIX;
 use smart_default::SmartDefault;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
 use crate::clock;
-use crate::names::{self, RETRY_PREFIX};
+use crate::names;
 use crate::refused::Refused;
 use crate::service::Service;
 use crate::statistics::{Counted, Statistics, Times, Unit};

@@ -1,21 +1,17 @@
 //! Names of topics, groups and brokers: which ones are legal, and which topics belong to the broker itself.
 //! Source: RocketMQ `TopicValidator`.
 
-use signpost_remoting::message::{FORBIDDEN_TOPICS, MAX_TOPIC_BYTES, has_legal_characters};
+use signpost_remoting::message::{
+    FORBIDDEN_TOPICS, MAX_TOPIC_BYTES, RETRY_PREFIX, has_legal_characters,
+};
 
 use crate::refused::Refused;
 use crate::store::{COMMIT_MARK_TOPIC, DELETION_TOPIC, QUEUE_ENDS_TOPIC};
 
-/// A new topic takes over the configuration of this one when its first message arrives.
-pub(crate) const DEFAULT_TOPIC: &str = "TBW102";
 /// The topic in which delayed messages wait. Its queue entries hold delivery times.
 pub(crate) const SCHEDULE_TOPIC: &str = "SCHEDULE_TOPIC_XXXX";
 /// Clients send traces of their messages to this topic.
 pub(crate) const TRACE_TOPIC: &str = "RMQ_SYS_TRACE_TOPIC";
-/// A group's retry topic has this prefix: it holds messages that the group is to receive again.
-pub(crate) const RETRY_PREFIX: &str = "%RETRY%";
-/// A group's dead-letter topic has this prefix: it holds messages that the group could not consume.
-pub(crate) const DEAD_LETTER_PREFIX: &str = "%DLQ%";
 
 /// Whether a name is legal: letters, digits, `%`, `|`, `-`, `_`, at most 127 bytes. The error continues a sentence
 /// that begins with the name's role.

@@ -12,17 +12,15 @@ use serde::{Deserialize, Serialize};
 use signpost_client::TopicChange;
 use signpost_client::types::TopicConfig;
 use signpost_remoting::body::DataVersion;
+use signpost_remoting::message::{DEFAULT_TOPIC, RETRY_PREFIX};
 use signpost_remoting::perm;
 use tokio::sync::mpsc;
 
 use crate::attributes::Attributes;
 use crate::config::BrokerConfig;
-use crate::names::{self, DEFAULT_TOPIC, RETRY_PREFIX, SCHEDULE_TOPIC, TRACE_TOPIC};
+use crate::names::{self, SCHEDULE_TOPIC, TRACE_TOPIC};
 use crate::refused::Refused;
 use crate::table_file::{Table, TableFile, TableVersion, Version as _};
-
-/// The maximum number of queues that a topic may have, as in the name cluster. A queue is stored only once it has a message.
-pub(crate) const QUEUES_MAX: u32 = 65_535;
 
 /// A topic as `topics.json` and the log store it. This is not the type of the HTTP API, so that a change of the API
 /// cannot change the files.

@@ -6,16 +6,13 @@ use signpost_client::ReadMode;
 use signpost_client::types::{Route, TopicChanged, TopicSettings};
 use signpost_producer::MessageQueue;
 use signpost_remoting::broker::CreateTopicHeader;
-use signpost_remoting::message::MAX_TOPIC_BYTES;
+use signpost_remoting::message::{DEFAULT_TOPIC, MAX_TOPIC_BYTES, QUEUES_MAX};
 use signpost_remoting::perm::{READ, WRITE};
 use signpost_remoting::request;
 
 use crate::brokers::{about_topic, command};
 use crate::client::{Client, Names};
 use crate::error::{Error, check_name};
-
-/// The maximum number of queues of a topic on one broker. It bounds what a wrong route can make us allocate.
-const QUEUES_MAX: u32 = 0xFFFF;
 
 impl Client {
     /// Creates a topic with this many queues on each master that does not have it. Where it exists, it stays as it is, so
@@ -55,7 +52,7 @@ impl Client {
             perm: READ | WRITE,
             ..CreateTopicHeader::default()
         };
-        let ext = header.to_ext().with("defaultTopic", "TBW102");
+        let ext = header.to_ext().with("defaultTopic", DEFAULT_TOPIC);
         let ext = ext.with("topicFilterType", "SINGLE_TAG");
         let brokers = self.brokers(None);
         for address in masters.values().flatten() {
@@ -143,6 +140,7 @@ fn reached_all(changed: TopicChanged) -> Result<(), Error> {
 pub(crate) fn readable(topic: &str, route: &Route) -> Vec<MessageQueue> {
     let brokers = route.queue_datas.iter().filter(|data| data.perm & READ != 0);
     let queues = brokers.flat_map(|data| {
+        // The limit bounds what a wrong route can make us allocate.
         (0..data.read_queue_nums.min(QUEUES_MAX)).map(|queue_id| MessageQueue {
             topic: topic.to_owned(),
             broker_name: data.broker_name.clone(),

@@ -2,6 +2,7 @@
 //! own. The functions are pure. Source: RocketMQ `MessageBatch.generateFromList`.
 
 use bytes::Bytes;
+use signpost_remoting::message::RETRY_PREFIX;
 use signpost_remoting::message::batch::{BatchMessage, FIXED_BYTES, encode};
 
 use crate::message::{InvalidMessage, Message, wrong};
@@ -29,7 +30,7 @@ pub(crate) fn check<'a>(
             let (one, other) = (&first.topic, &message.topic);
             return wrong("topic", format!("differs within one batch: {one} and {other}"));
         }
-        if message.topic.starts_with("%RETRY%") {
+        if message.topic.starts_with(RETRY_PREFIX) {
             return wrong("topic", "of a retry takes no batches");
         }
         if message.delay_level.is_some() {

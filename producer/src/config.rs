@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use signpost_client::WatchOptions;
 use signpost_remoting::client::ClientOptions;
-use signpost_remoting::message::has_legal_characters;
+use signpost_remoting::message::{DEFAULT_TOPIC, has_legal_characters};
 use signpost_remoting::response;
 use smart_default::SmartDefault;
 use tokio::sync::Semaphore;
@@ -68,7 +68,7 @@ pub struct ProducerConfig {
     #[default(true)]
     pub retry_unknown: bool,
     /// The topic whose route stands in for topics that do not exist yet.
-    #[default("TBW102")]
+    #[default(DEFAULT_TOPIC.to_owned())]
     pub default_topic: String,
     /// Queues that a topic gets when it is created by its first message.
     #[default(4)]

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use derive_more::Display;
 use signpost_client::types::{QueueData, Route};
+use signpost_remoting::message::QUEUES_MAX;
 
 /// One queue of a topic on one broker.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Display)]
@@ -43,10 +44,6 @@ impl BrokerQueues {
     }
 }
 
-/// The most queues that an order configuration may give a broker. Without a limit a typing error could cost much
-/// memory.
-const ORDER_QUEUES_MAX: u32 = 0xFFFF;
-
 /// A queue that a message is sent to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Destination {
@@ -70,7 +67,8 @@ impl TopicQueues {
     fn of_order_conf(route: &Route, conf: &str) -> Self {
         let broker = |entry: &str| {
             let (name, queues) = entry.trim().split_once(':')?;
-            let count = queues.parse().ok().filter(|n| (1..=ORDER_QUEUES_MAX).contains(n))?;
+            // Without a limit a typing error could cost much memory.
+            let count = queues.parse().ok().filter(|n| (1..=QUEUES_MAX).contains(n))?;
             let (broker_name, address) = (name.to_owned(), route.master_of(name).map(Arc::from));
             Some(BrokerQueues { broker_name, address, count })
         };

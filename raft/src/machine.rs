@@ -18,6 +18,9 @@ pub type NodeId = u64;
 /// A part of a snapshot, of limited size. Only the machine knows its content.
 pub type Section = Vec<u8>;
 
+/// The size of the largest [`Section`].
+pub const SECTION_BYTES_MAX: usize = 8 * 1024 * 1024;
+
 /// Says whether a command would take long to apply. It may be wrong: that costs only time.
 pub type TakesLong<C> = Arc<dyn Fn(&C) -> bool + Send + Sync>;
 

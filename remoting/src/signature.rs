@@ -13,6 +13,8 @@ use subtle::ConstantTimeEq as _;
 
 use crate::RemotingCommand;
 
+/// The secret of the keys in RocketMQ's sample files. Everybody knows it.
+pub const SHIPPED_SECRET: &str = "12345678";
 /// The field that names the key.
 const ACCESS_KEY: &str = "AccessKey";
 /// The field with the signature, the only one that no signature covers.

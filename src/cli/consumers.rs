@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use clap::Args;
 use serde_json::{Value, json};
 use signpost_mq::{Client, GroupMember, GroupStatus, QueueLag};
+use signpost_remoting::message::RETRY_PREFIX;
 
 use super::broker_access::BrokerAccess;
 use super::target::Target;
@@ -70,7 +71,7 @@ fn overview(groups: &[GroupStatus]) -> String {
     let mut table = Table::new(["GROUP", "MEMBERS", "LAG", "TOPICS"]);
     for group in groups {
         let topics = group.queues.iter().map(|one| one.queue.topic.as_str());
-        let topics: BTreeSet<_> = topics.filter(|topic| !topic.starts_with("%RETRY%")).collect();
+        let topics: BTreeSet<_> = topics.filter(|topic| !topic.starts_with(RETRY_PREFIX)).collect();
         let topics = shown(&Vec::from_iter(topics).join(","));
         table.row([&shown(&group.group), &group.members.len(), &group.lag(), &topics]);
     }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use signpost_mq::{Client, Consumer, ConsumerBuilder, MessageQueue, QueueStatus, StartFrom};
+use signpost_remoting::message::RETRY_PREFIX;
 use tokio::time::{Instant, interval};
 use tokio_util::sync::CancellationToken;
 
@@ -56,7 +57,7 @@ async fn member(mq: &Client, group: &str, topic: &str) -> Result<ConsumerBuilder
         Err(error @ signpost_mq::Error::Invalid(_)) => return Err(error.into()),
         Err(_) => (Default::default(), false),
     };
-    let retries = format!("%RETRY%{group}");
+    let retries = format!("{RETRY_PREFIX}{group}");
     let others = |mut topics: BTreeSet<String>| {
         topics.retain(|other| other != topic && *other != retries);
         Vec::from_iter(topics).join(", ").escape_debug().to_string()

@@ -15,7 +15,7 @@ use signpost_client::types::Route;
 use signpost_client::{Client as Names, ReadMode};
 use signpost_remoting::body::heartbeat::{SUBSCRIBE_ALL, TAG};
 use signpost_remoting::broker::OffsetResponseHeader;
-use signpost_remoting::message::{StoredMessage, properties};
+use signpost_remoting::message::{StoredMessage, TOOLS_GROUP, properties};
 use signpost_remoting::pull::{PullHeader, PullResponse, sys_flag};
 use signpost_remoting::response::{
     PULL_NOT_FOUND, PULL_OFFSET_MOVED, PULL_RETRY_IMMEDIATELY, SUCCESS,
@@ -30,8 +30,6 @@ use super::shown::ShownMessage;
 use crate::failure::Failure;
 use crate::output::complain;
 
-/// The group that RocketMQ's own tools read with: brokers know it and keep nothing for it.
-pub(super) const GROUP: &str = "TOOLS_CONSUMER";
 /// Messages of one pull.
 const MAX_MESSAGES: i32 = 32;
 /// How long a broker may hold a pull while there is nothing.
@@ -203,7 +201,7 @@ impl QueueReader {
     ) -> Result<(Vec<StoredMessage>, i64), Failure> {
         let suspend = if hold.is_zero() { 0 } else { sys_flag::SUSPEND };
         let header = PullHeader {
-            consumer_group: GROUP.to_owned(),
+            consumer_group: TOOLS_GROUP.to_owned(),
             topic: queue.topic.clone(),
             queue_id: queue.id.cast_signed(),
             queue_offset: offset,

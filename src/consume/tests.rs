@@ -19,7 +19,7 @@ use tokio::time::timeout;
 use tokio_util::sync::DropGuard;
 
 use super::StartAt;
-use super::queue::{GROUP, Place, Queue, QueueReader};
+use super::queue::{Place, Queue, QueueReader};
 use super::shown::ShownMessage;
 
 /// The offset of the oldest message.
@@ -45,7 +45,7 @@ pub(super) fn message(offset: i64, tag: &str, body: impl Into<Bytes>) -> StoredM
 
 /// Answers with two messages at most, so that it takes several pulls.
 fn pull(tags: &[&str], header: &PullHeader) -> RemotingCommand {
-    assert_eq!((header.consumer_group.as_str(), header.queue_id), (GROUP, 2));
+    assert_eq!((header.consumer_group.as_str(), header.queue_id), ("TOOLS_CONSUMER", 2));
     assert!(header.has(sys_flag::SUBSCRIPTION) && header.queue_offset >= FIRST);
     let (mut body, mut next_begin_offset) = (BytesMut::new(), header.queue_offset);
     for (offset, tag) in (FIRST..).zip(tags).filter(|(at, _)| *at >= header.queue_offset).take(2) {

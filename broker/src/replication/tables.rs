@@ -14,6 +14,7 @@ use serde::de::DeserializeOwned;
 use signpost_remoting::body::group::AllGroups;
 use signpost_remoting::body::json;
 use signpost_remoting::body::replication::BrokerEpochs;
+use signpost_remoting::message::{DEAD_LETTER_PREFIX, QUEUES_MAX, RETRY_PREFIX};
 use signpost_remoting::{RemotingCommand, request, response};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
@@ -24,7 +25,7 @@ use crate::refused::Refused;
 use crate::schedule::DeliveryProgress;
 use crate::service::Service;
 use crate::store::Piece;
-use crate::topics::{QUEUES_MAX, TopicListing};
+use crate::topics::TopicListing;
 
 /// The pause between two copies of the offsets. Large tables are asked for less often.
 const COPY_EVERY: Duration = Duration::from_secs(1);
@@ -40,8 +41,8 @@ impl Service {
         for (topic, last_queue) in self.reader.topics_since(as_of) {
             let is_legal = !names::is_forbidden(&topic) && names::check(&topic).is_ok();
             if is_legal && self.topics.get(&topic).is_none() {
-                let is_of_group = topic.starts_with(names::RETRY_PREFIX)
-                    || topic.starts_with(names::DEAD_LETTER_PREFIX);
+                let is_of_group =
+                    topic.starts_with(RETRY_PREFIX) || topic.starts_with(DEAD_LETTER_PREFIX);
                 let usual = if is_of_group { 1 } else { self.config.default_topic_queues };
                 let queues = last_queue.unsigned_abs().saturating_add(1).clamp(usual, QUEUES_MAX);
                 tracing::warn!(

@@ -9,10 +9,11 @@ use signpost_remoting::body::consumers::{ClientConnection, ConsumerIds, LockedQu
 use signpost_remoting::body::heartbeat::FilterCheck;
 use signpost_remoting::body::{Heartbeat, LockBatch, QueueRef, Subscription};
 use signpost_remoting::broker::{ConsumerGroupHeader, UnregisterClientHeader};
+use signpost_remoting::message::RETRY_PREFIX;
 use signpost_remoting::{Connection, RemotingCommand, request, response};
 
 use crate::clients::{Changed, GroupClient};
-use crate::names::{self, RETRY_PREFIX};
+use crate::names;
 use crate::not_served;
 use crate::refused::{Answer, Refused, done};
 use crate::service::Service;

@@ -11,13 +11,13 @@ use std::time::Instant;
 use futures_util::FutureExt as _;
 use signpost_remoting::message::id::offset_id;
 use signpost_remoting::message::{
-    MAX_PROPERTIES_BYTES, StoredMessage, batch, properties, sys_flag,
+    MAX_PROPERTIES_BYTES, RETRY_PREFIX, StoredMessage, batch, properties, sys_flag,
 };
 use signpost_remoting::send::{SendHeader, SendResponse};
 use signpost_remoting::{Connection, RemotingCommand, Reply, perm, request, response};
 
 use crate::name_cluster::{RouteAnswer, not_confirmed};
-use crate::names::{self, RETRY_PREFIX};
+use crate::names;
 use crate::not_served;
 use crate::refused::{Refused, done};
 use crate::service::{Service, check_writable};

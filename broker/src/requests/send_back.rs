@@ -4,11 +4,10 @@
 use std::sync::Arc;
 
 use signpost_remoting::broker::SendBackHeader;
-use signpost_remoting::message::{StoredMessage, properties};
+use signpost_remoting::message::{DEAD_LETTER_PREFIX, RETRY_PREFIX, StoredMessage, properties};
 use signpost_remoting::{Connection, RemotingCommand, response};
 
 use super::send::refuse_or_close;
-use crate::names::{DEAD_LETTER_PREFIX, RETRY_PREFIX};
 use crate::refused::{Refused, done};
 use crate::replication::PendingConfirmation;
 use crate::service::{Service, check_writable};

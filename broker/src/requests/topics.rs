@@ -9,6 +9,7 @@ use signpost_remoting::body::consumers::GroupList;
 use signpost_remoting::body::stats::{QueueOffsets, topic_stats_and_rate};
 use signpost_remoting::body::{self, QueueRef, TopicList};
 use signpost_remoting::broker::{CreateTopicHeader, TopicAttributesHeader, TopicHeader};
+use signpost_remoting::message::QUEUES_MAX;
 use signpost_remoting::{RemotingCommand, perm, response};
 use tokio::time::Instant;
 
@@ -17,7 +18,7 @@ use crate::names;
 use crate::refused::{Answer, Refused, done};
 use crate::service::Service;
 use crate::topic_changes::{LogPosition, TopicChanges};
-use crate::topics::{self, ListedTopic, QUEUES_MAX, Topic, TopicListing};
+use crate::topics::{self, ListedTopic, Topic, TopicListing};
 
 /// The name cluster calls all brokers of a topic before it lists a failed deletion as pending. This is ample time for that.
 const LISTED_WITHIN: Duration = Duration::from_secs(10);

@@ -17,7 +17,7 @@ use signpost_namesrv::routes::command::BrokerKey;
 use signpost_raft::machine::NodeId;
 use signpost_remoting::body::{RegisterBody, TopicConfig};
 use signpost_remoting::namesrv::RegisterBrokerHeader;
-use signpost_remoting::{RemotingCommand, request};
+use signpost_remoting::{PROTOCOL_VERSION, RemotingCommand, request};
 use tokio::net::TcpListener;
 use tokio::sync::Mutex;
 use tokio::task::JoinSet;
@@ -44,8 +44,6 @@ const INTRUDER: u64 = FIRST_INTRUDER + 1_000;
 const INTRUDER_PAUSE: Duration = Duration::from_secs(1);
 /// Between two looks at the list of brokers.
 const LOOK_INTERVAL: Duration = Duration::from_millis(25);
-/// The protocol version of RocketMQ 4.9.8.
-const VERSION: i32 = 409;
 
 /// A stock broker, in a chaos run or in a simulation.
 #[derive(Clone)]
@@ -223,5 +221,5 @@ pub(super) fn registration(
     let body = RegisterBody { topics, ..RegisterBody::default() };
     RemotingCommand::request(request::REGISTER_BROKER)
         .with_ext(header.to_ext())
-        .with_body(body.encode_json(VERSION))
+        .with_body(body.encode_json(PROTOCOL_VERSION))
 }

@@ -11,14 +11,13 @@ use signpost_client::WatchOptions;
 use signpost_remoting::Handler;
 use signpost_remoting::body::Subscription;
 use signpost_remoting::body::heartbeat::SUBSCRIBE_ALL;
-use signpost_remoting::message::unix_ms;
+use signpost_remoting::message::{RETRY_PREFIX, unix_ms};
 use smart_default::SmartDefault;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::held::{Inbox, Shared};
 use super::progress_file::ProgressFile;
-use super::received::RETRY_PREFIX;
 use super::{Allocation, Consumer, PullConsumer};
 use crate::brokers::{Amount, StartFrom};
 use crate::client::Client;

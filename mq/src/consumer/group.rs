@@ -8,13 +8,13 @@ use std::time::{Duration, Instant};
 
 use futures_util::{FutureExt as _, Stream, stream};
 use parking_lot::Mutex;
+use signpost_remoting::message::RETRY_PREFIX;
 use tokio::sync::{Notify, oneshot};
 use tokio::task::{JoinHandle, JoinSet, yield_now};
 use tokio_util::sync::DropGuard;
 
 use super::held::{Inbox, Shared};
 use super::member::{Member, Notices, unwound};
-use super::received::RETRY_PREFIX;
 use super::{ConsumerBuilder, Delivery, QueueStatus, Received};
 use crate::error::Error;
 

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use signpost_producer::{MessageQueue, decompress};
-use signpost_remoting::message::{StoredMessage, batch, properties, sys_flag};
+use signpost_remoting::message::{RETRY_PREFIX, StoredMessage, batch, properties, sys_flag};
 
 use crate::error::Error;
 
@@ -13,8 +13,6 @@ use crate::error::Error;
 const BODY_BYTES_MAX: usize = 64 << 20;
 /// The maximum number of messages in a batch that is stored as one record.
 const BATCH_MAX: usize = 1 << 18;
-/// What the name of a group's retry topic begins with.
-pub(super) const RETRY_PREFIX: &str = "%RETRY%";
 
 /// A message that was read from a queue.
 #[derive(Debug, Clone)]

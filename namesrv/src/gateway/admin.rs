@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use signpost_remoting::body::{QueueData, TopicRouteData};
+use signpost_remoting::message::QUEUES_MAX;
 use signpost_remoting::namesrv::{
     AddWritePermResponseHeader, DeleteTopicHeader, RegisterTopicHeader,
     WipeWritePermResponseHeader, WritePermHeader,
@@ -26,8 +27,6 @@ use crate::topics::routed_brokers;
 
 /// The longest topic name in bytes, as in the HTTP API.
 const TOPIC_BYTES_MAX: usize = 255;
-/// The maximum number of queues of a topic on one broker, as in the HTTP API.
-const QUEUES_MAX: u32 = 65_535;
 /// An embedded broker reports the deletion of a topic a moment after it has answered the tool. Request 216 waits this long for that.
 const REPORTED_WITHIN: Duration = Duration::from_secs(1);
 

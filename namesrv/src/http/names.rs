@@ -7,6 +7,7 @@ use std::borrow::Cow;
 use std::fmt::Display;
 
 use percent_encoding::percent_decode_str;
+use signpost_remoting::message::QUEUES_MAX;
 
 use super::problem::Excerpt;
 pub(super) use crate::errors::require;
@@ -24,8 +25,8 @@ pub(super) const EXACT_MAX: u64 = (1 << 53) - 1;
 /// The fields that describe a topic's queues, and their highest values. Java reads `topicSysFlag` as a signed 32 bit
 /// number.
 const QUEUE_FIELDS: [(&str, u32); 4] = [
-    ("readQueueNums", 65_535),
-    ("writeQueueNums", 65_535),
+    ("readQueueNums", QUEUES_MAX),
+    ("writeQueueNums", QUEUES_MAX),
     ("perm", 7),
     ("topicSysFlag", i32::MAX as u32),
 ];

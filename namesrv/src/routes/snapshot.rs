@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use signpost_raft::codec;
-use signpost_raft::machine::{Index, Section};
+use signpost_raft::machine::{Index, SECTION_BYTES_MAX, Section};
 
 use super::command::BrokerKey;
 use super::history::{Event, History};
@@ -18,9 +18,6 @@ use crate::access::{ACCESS_VERSION, AccessSettings};
 
 /// A section is closed before it grows past this size. A larger record gets a section of its own.
 const SECTION_BYTES: usize = 48 * 1024;
-
-/// The largest section that restoring accepts (see `signpost_raft::machine::Machine::freeze`).
-const SECTION_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 /// How many topics are in one content record. With RocketMQ's longest topic names the record still fits into a section.
 const CONTENT_TOPICS: usize = 128;

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use signpost_remoting::signature::SHIPPED_SECRET;
 use tokio::time::Instant;
 
 use super::NameService;
@@ -18,8 +19,6 @@ use crate::routes::command::RouteCommand;
 const PATIENCE: Duration = Duration::from_secs(2);
 /// The longest name of a credential, an AccessKey or a certificate, in bytes.
 const NAME_BYTES_MAX: usize = 255;
-/// The SecretKey of the administrator in RocketMQ's sample files.
-const SHIPPED_SECRET: &str = "12345678";
 const CREDENTIALS_MAX: usize = 10_000;
 /// How many proofs, and how many patterns of broker names, a credential may have.
 const PARTS_MAX: usize = 100;

@@ -10,6 +10,7 @@ use signpost_api::TopicPut;
 use signpost_raft::machine::{Index, Term};
 use signpost_remoting::broker::{CHANGE_CLUSTER, CHANGE_INDEX, CreateTopicHeader, TopicHeader};
 use signpost_remoting::client::Cause;
+use signpost_remoting::message::DEFAULT_TOPIC;
 use signpost_remoting::{ExtFields, RemotingCommand, request, response};
 use tokio::time::Instant;
 
@@ -168,7 +169,7 @@ impl<'s> LockedTopic<'s> {
                 order: queues.order,
             };
             let ext = header.to_ext();
-            let ext = ext.with("defaultTopic", "TBW102").with("topicFilterType", "SINGLE_TAG");
+            let ext = ext.with("defaultTopic", DEFAULT_TOPIC).with("topicFilterType", "SINGLE_TAG");
             let call = self.call(broker, request::UPDATE_AND_CREATE_TOPIC, *index, ext, until);
             require_success(call.await?)?;
             todo.put = None;

@@ -1,6 +1,8 @@
 //! Topics that RocketMQ's brokers need for themselves. Nobody may change or delete them. The functions are pure.
 //! Source: RocketMQ `TopicValidator`, `TopicConfigManager`.
 
+use signpost_remoting::message::{DEAD_LETTER_PREFIX, RETRY_PREFIX};
+
 use crate::errors::ServiceError;
 use crate::routes::RouteTables;
 
@@ -31,8 +33,8 @@ impl RouteTables {
 /// Whether producers do not send to this topic by its route: a system topic, or one in which brokers keep retries, dead
 /// letters or replies.
 pub(crate) fn is_of_brokers(tables: &RouteTables, topic: &str) -> bool {
-    topic.starts_with("%RETRY%")
-        || topic.starts_with("%DLQ%")
+    topic.starts_with(RETRY_PREFIX)
+        || topic.starts_with(DEAD_LETTER_PREFIX)
         || topic.ends_with("_REPLY_TOPIC")
         || tables.is_system_topic(topic)
 }

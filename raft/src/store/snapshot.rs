@@ -27,13 +27,10 @@ use super::record::{
 };
 use super::sweeper::Sweeper;
 use crate::disk::{Disk, FailStopDisk, Table, invalid_data};
-use crate::machine::Section;
+use crate::machine::{SECTION_BYTES_MAX, Section};
 use crate::types::{LogId, SnapshotMeta, TypeConfig};
 
 pub(crate) const CHUNK_BYTES_MAX: usize = BODY_BYTES_MAX;
-
-/// The largest section ([`Machine::freeze`](crate::machine::Machine::freeze)).
-const SECTION_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 /// The largest snapshot that is taken from a peer.
 const SNAPSHOT_BYTES_MAX: u64 = 16 * 1024 * 1024 * 1024;

@@ -132,6 +132,17 @@ fn within(name: &'static str, bytes: usize, limit: usize) -> Result<(), MessageE
     if bytes <= limit { Ok(()) } else { Err(MessageError::TooLong { name, bytes, limit }) }
 }
 
+/// A new topic takes over the configuration of this one when its first message arrives.
+pub const DEFAULT_TOPIC: &str = "TBW102";
+/// A group's retry topic has this prefix: it holds messages that the group is to receive again.
+pub const RETRY_PREFIX: &str = "%RETRY%";
+/// A group's dead-letter topic has this prefix: it holds messages that the group could not consume.
+pub const DEAD_LETTER_PREFIX: &str = "%DLQ%";
+/// RocketMQ's tools read with this group. It always exists and is not kept: looking at messages changes nothing.
+pub const TOOLS_GROUP: &str = "TOOLS_CONSUMER";
+/// The maximum number of queues of a topic on one broker.
+pub const QUEUES_MAX: u32 = 65_535;
+
 /// Topics that only brokers write to (RocketMQ `TopicValidator.isNotAllowedSendTopic`).
 pub const FORBIDDEN_TOPICS: &[&str] = &[
     "SCHEDULE_TOPIC_XXXX",
