@@ -101,9 +101,8 @@ pub(crate) async fn run(options: &NeighboursArgs) -> Result<()> {
     waits(&cluster, leader, waiting).await?;
 
     // Not the first one: all brokers share that, and nobody looks for it.
-    let route = format!("/v1/routes/{}", fixture::topic(1));
-    let read = request("GET", &route, &[]);
-    let local = request("GET", &format!("{route}?consistency=local"), &[]);
+    let read = request("GET", &format!("/v1/routes/{}", fixture::topic(1)), &[]);
+    let local = request("GET", &fixture::route_path(1, "local"), &[]);
     let beat_path = format!("{}/heartbeat", fixture::path(STAYS));
     let beat = request("POST", &beat_path, json!({ "epoch": epoch }).to_string().as_bytes());
     let control =

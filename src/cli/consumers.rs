@@ -1,8 +1,7 @@
 //! `signpost consumers`: consumer groups, their members and their lag.
 
-use std::collections::BTreeSet;
-
 use clap::Args;
+use itertools::Itertools as _;
 use serde_json::{Value, json};
 use signpost_mq::{Client, GroupMember, GroupStatus, QueueLag};
 use signpost_remoting::message::RETRY_PREFIX;
@@ -71,8 +70,8 @@ fn overview(groups: &[GroupStatus]) -> String {
     let mut table = Table::new(["GROUP", "MEMBERS", "LAG", "TOPICS"]);
     for group in groups {
         let topics = group.queues.iter().map(|one| one.queue.topic.as_str());
-        let topics: BTreeSet<_> = topics.filter(|topic| !topic.starts_with(RETRY_PREFIX)).collect();
-        let topics = shown(&Vec::from_iter(topics).join(","));
+        let topics = topics.filter(|topic| !topic.starts_with(RETRY_PREFIX));
+        let topics = shown(&topics.sorted().dedup().join(","));
         table.row([&shown(&group.group), &group.members.len(), &group.lag(), &topics]);
     }
     table.to_string()

@@ -98,16 +98,14 @@ impl<'a> Story<'a> {
 
         self.act("Two brokers register, once.");
         self.cluster.start_brokers(&SINGLES).await?;
-        let epochs = |brokers: &[BrokerEntry]| {
-            brokers.iter().map(|broker| (broker.name.clone(), broker.epoch)).collect::<Vec<_>>()
-        };
+        let epoch = |broker: &BrokerEntry| (broker.name.clone(), broker.epoch);
         let registered = self.registered().await?;
         for BrokerEntry { name, address, epoch, .. } in &registered {
             say(format!("{name} at {address}: registered by log entry {epoch}."));
         }
         let quiet = ttl.mul_f64(1.5);
         let (before, after) = self.quiet_time(quiet).await?;
-        let alive = epochs(&self.registered().await?) == epochs(&registered);
+        let alive = self.registered().await?.iter().map(epoch).eq(registered.iter().map(epoch));
         let live_on = if alive { "both registrations live on" } else { "a registration is gone" };
         say(format!("The log stands at {after}; {live_on}."));
         self.verdict.add(

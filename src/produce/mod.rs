@@ -228,14 +228,10 @@ pub(crate) async fn run(options: ProduceArgs, format: Format) -> Result<u8, Fail
         stop,
         options,
     });
-    let mut workers = JoinSet::new();
-    if job.options.order_key.is_some() {
-        workers.spawn(work_in_order(Arc::clone(&job), config));
-    } else {
-        for _ in 0..job.options.concurrency {
-            workers.spawn(work(Arc::clone(&job)));
-        }
-    }
+    let mut workers: JoinSet<_> = match job.options.order_key {
+        Some(_) => JoinSet::from_iter([work_in_order(Arc::clone(&job), config)]),
+        None => (0..job.options.concurrency).map(|_| work(Arc::clone(&job))).collect(),
+    };
     let mut input = Ok(());
     while let Some(ended) = workers.join_next().await {
         input = input.and(ended.map_err(Failure::failed)?);

@@ -130,8 +130,7 @@ impl fmt::Display for Tally {
         if self.less_safe > 0 {
             writeln!(f, "{} of them were not flushed or replicated in time", self.less_safe)?;
         }
-        let LatencyMs { p50, p99, max } = self.latency_ms;
-        if let (Some(p50), Some(p99), Some(max)) = (p50, p99, max) {
+        if let LatencyMs { p50: Some(p50), p99: Some(p99), max: Some(max) } = self.latency_ms {
             writeln!(f, "latency: p50 {p50:.2} ms, p99 {p99:.2} ms, longest {max:.2} ms")?;
         }
         for (words, times) in &self.errors {
