@@ -6,7 +6,6 @@ use std::time::Duration;
 use signpost_testkit::wait::until_seen;
 
 use crate::support::cluster::{Cluster, Settings};
-use crate::support::process::Process;
 
 const TTL: Duration = Duration::from_secs(120);
 
@@ -51,8 +50,7 @@ async fn a_drained_broker_gets_no_messages_whoever_restarts_and_then_gets_them_a
 #[tokio::test]
 async fn every_replica_tells_the_same_history_after_snapshots_and_restarts() {
     let mut cluster = Cluster::upgraded(Settings::ttl(TTL)).await;
-    let line = format!("history --follow --namesrv {}", cluster.namesrv());
-    let mut following = Process::command("history", &line, &cluster.path("followed"));
+    let mut following = cluster.spawn("history", "history --follow");
     following.says("upgrade-finished").await;
     let _a = cluster.registered_broker("broker-a").await;
     cluster.signpost("topic create orders").await.ok();

@@ -19,7 +19,9 @@ use signpost_testkit::requests::command;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, sleep};
 
-use crate::support::calls::{ask, client, done, fetch, messages, refusal, update_topic};
+use crate::support::calls::{
+    ask, client, done, fetch, messages, offset_request, refusal, update_topic,
+};
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::group::{Member, NAME, TOPIC, equal_logs, insist, led_by, send};
 use crate::support::patient::{STEP_WITHIN, until, until_seen};
@@ -135,10 +137,9 @@ async fn topics_groups_offsets_and_delayed_messages_go_along() {
     for topic in [TOPIC, "deleted"] {
         insist(&client, master.address, send(topic, "", "first")).await;
     }
-    let offset =
-        [("consumerGroup", "g"), ("topic", TOPIC), ("queueId", "0"), ("commitOffset", "1")];
-    insist(&client, master.address, command(request::UPDATE_CONSUMER_OFFSET, &offset)).await;
-    let query = || done(&client, slave.address, command(request::QUERY_CONSUMER_OFFSET, &offset));
+    let call = |code| offset_request(code, "g", TOPIC, "1");
+    insist(&client, master.address, call(request::UPDATE_CONSUMER_OFFSET)).await;
+    let query = || done(&client, slave.address, call(request::QUERY_CONSUMER_OFFSET));
     until_seen("the slave has the offset", query, |seen| seen.ext.get("offset") == Some("1")).await;
     let reset = [("group", "g"), ("topic", TOPIC), ("timestamp", "0"), ("isForce", "true")];
     let strict = r#"{"groupName":"strict","retryMaxTimes":2}"#;
@@ -234,10 +235,9 @@ async fn a_new_master_delivers_a_delayed_message_whose_delivered_copy_it_lacks()
     until_seen("it is delivered", progress, |table| table["offsetTable"]["1"] == 1).await;
     // The tables do not pass the cut link. The slave copies them twice more.
     for offset in ["0", "1"] {
-        let fields =
-            [("consumerGroup", "g"), ("topic", TOPIC), ("queueId", "0"), ("commitOffset", offset)];
-        insist(&client, master.address, command(request::UPDATE_CONSUMER_OFFSET, &fields)).await;
-        let ask = || done(&client, slave.address, command(request::QUERY_CONSUMER_OFFSET, &fields));
+        let call = |code| offset_request(code, "g", TOPIC, offset);
+        insist(&client, master.address, call(request::UPDATE_CONSUMER_OFFSET)).await;
+        let ask = || done(&client, slave.address, call(request::QUERY_CONSUMER_OFFSET));
         until_seen("a copy", ask, |seen| seen.ext.get("offset") == Some(offset)).await;
     }
     master.kill();

@@ -74,7 +74,8 @@ async fn dead_brokers_leave_and_live_ones_stay() {
 
     wire.restore();
     let (leader, _) = cluster.leader().await;
-    restart(&cluster, leader).await;
+    cluster.restart(leader).await;
+    cluster.converged().await;
     cluster.leader().await;
     steady_stays.stop().await;
 }
@@ -86,12 +87,7 @@ async fn followers_come_and_go(cluster: &Cluster) {
     cluster.kill(followers[0]);
     cluster.start_replica(followers[0]).await;
     cluster.converged().await;
-    restart(cluster, followers[1]).await;
-}
-
-/// Stops a replica and starts it again.
-pub(crate) async fn restart(cluster: &Cluster, id: u64) {
-    cluster.restart(id).await;
+    cluster.restart(followers[1]).await;
     cluster.converged().await;
 }
 

@@ -9,7 +9,6 @@ use signpost_remoting::{Client, request};
 use signpost_testkit::wait::{PATIENCE, until_seen, until_true};
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
-use crate::deaths::restart;
 use crate::routes::{Watch, of, shown};
 use crate::support::calls::{client, fetch};
 use crate::support::cluster::{Cluster, Settings};
@@ -66,7 +65,8 @@ async fn no_send_fails_and_no_live_broker_leaves() {
     until_true("both send", || [&new, &old].iter().all(|of| of.heard().sent.len() >= RATE)).await;
     leaders_die(&cluster).await;
     for id in cluster.ids() {
-        restart(&cluster, id).await;
+        cluster.restart(id).await;
+        cluster.converged().await;
         cluster.leader().await;
     }
     quorum_is_lost(&cluster, &watch).await;

@@ -12,16 +12,14 @@ use std::time::Duration;
 
 use signpost_client::ReadMode;
 use signpost_local::retry;
-use signpost_testkit::wait::{PATIENCE, until, until_within};
+use signpost_testkit::wait::{PATIENCE, until};
 use tokio::time::Instant;
 
 use crate::routes::{of, shown};
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::process::Process;
 use crate::support::stock::broker::Broker;
-use crate::support::stock::clients::{
-    Clients, Heard, PairOptions, RECEIVED_WITHIN, Received, heard,
-};
+use crate::support::stock::clients::{Clients, Heard, PairOptions, Received, heard};
 use crate::support::stock::mqadmin::{Mqadmin, Printed};
 use crate::support::stock::servers::name_server;
 use crate::support::stock::{Version, list, start_cluster};
@@ -245,11 +243,11 @@ impl Applications {
         let sent: BTreeSet<&str> = bodies().collect();
         assert_eq!(sent.len(), bodies().count(), "bodies are unique");
         for (clients, former) in self.running.iter().zip(&self.former) {
-            until_within(RECEIVED_WITHIN, "a group has received every message", || async {
-                let now = clients.heard();
-                let received = former.iter().chain([&now]).flat_map(|heard| &heard.received);
+            heard("a group has received every message", [clients], |now| {
+                let received = former.iter().chain(now).flat_map(|heard| &heard.received);
                 let received: BTreeSet<&str> = received.map(Received::body).collect();
-                if sent.is_subset(&received) { Ok(()) } else { Err((&sent - &received).len()) }
+                let missing = sent.difference(&received).count();
+                if missing == 0 { Ok(()) } else { Err(format!("{missing} are missing")) }
             })
             .await;
         }

@@ -7,10 +7,9 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use signpost_remoting::message::batch::{self, BatchMessage};
 use signpost_remoting::{Client, request};
-use signpost_testkit::requests::command;
 use tokio::time::{Instant, sleep};
 
-use crate::support::calls::{client, done, fetch, messages, update_topic};
+use crate::support::calls::{client, done, fetch, messages, offset_request, update_topic};
 use crate::support::cluster::Settings;
 use crate::support::group::{Member, NAME, TOPIC, commit_log, equal_logs, insist, led_by, send};
 use crate::support::patient::{STEP_WITHIN, until};
@@ -47,9 +46,7 @@ async fn holds(store: &Path, words: &str) {
 
 /// Gives the master a topic and a group of this name, an offset, and the `nth` delayed message. Waits until the slave knows.
 async fn has_tables(client: &Client, master: SocketAddr, slave: SocketAddr, name: &str, nth: i64) {
-    let fields =
-        [("consumerGroup", name), ("topic", name), ("queueId", "0"), ("commitOffset", "1")];
-    let call = |code| command(code, &fields);
+    let call = |code| offset_request(code, name, name, "1");
     let group = format!(r#"{{"groupName":"{name}","retryMaxTimes":2}}"#);
     for asked in [
         update_topic(name, 3, 3, 6),

@@ -73,6 +73,13 @@ pub(crate) fn update_topic(topic: &str, read: u32, write: u32, perm: u32) -> Rem
     RemotingCommand::request(request::UPDATE_AND_CREATE_TOPIC).with_ext(ext)
 }
 
+/// A request about the offset of a group in the first queue of a topic. A query ignores `at`.
+pub(crate) fn offset_request(code: i32, group: &str, topic: &str, at: &str) -> RemotingCommand {
+    let fields =
+        [("consumerGroup", group), ("topic", topic), ("queueId", "0"), ("commitOffset", at)];
+    requests::command(code, &fields)
+}
+
 /// All messages that a consumer reads in a queue, from its beginning on.
 pub(crate) async fn messages(
     client: &Client,

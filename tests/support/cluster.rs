@@ -6,6 +6,7 @@ use std::any::Any;
 use std::fs;
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::process::Command;
 
 use signpost_chaos::checks::agreement::union;
 use signpost_client::types::ClusterStatus;
@@ -248,6 +249,13 @@ impl Cluster {
     /// Runs `signpost` with the words of `line` for this cluster.
     pub(crate) async fn signpost(&self, line: &str) -> Ended {
         signpost(line, &[("SIGNPOST_NAMESRV", &self.namesrv())]).await
+    }
+
+    /// Starts a command that goes on, such as `consume --follow`. Its output is appended to the test's file `name`.
+    pub(crate) fn spawn(&self, name: &str, line: &str) -> Process {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_signpost"));
+        command.args(line.split_whitespace()).arg("--namesrv").arg(self.namesrv());
+        Process::start(name, command, &self.path(name))
     }
 
     /// Runs `signpost produce` with so much patience that it sends no message a second time.

@@ -28,13 +28,6 @@ impl Process {
         Self::start(name, process::signpost(program, &[], &words), log)
     }
 
-    /// Starts a command of `signpost` that is no service, such as `consume --follow`.
-    pub(crate) fn command(name: &str, line: &str, log: &Path) -> Self {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_signpost"));
-        command.args(line.split_whitespace());
-        Self::start(name, command, log)
-    }
-
     /// SIGKILL; returns when it is gone.
     pub(crate) fn kill(&mut self) {
         self.0.kill_blocking();

@@ -10,7 +10,6 @@ use tokio::process::Command;
 
 use super::bodies;
 use crate::support::cluster::{Cluster, Settings};
-use crate::support::process::Process;
 
 #[tokio::test]
 async fn a_file_with_an_order_key_keeps_its_order_however_it_is_sent() {
@@ -43,8 +42,7 @@ async fn following_goes_on_over_restarts_of_everybody_until_it_is_told_to_stop()
     let (mut cluster, mut broker) = Cluster::with_broker(Settings::default()).await;
     cluster.produce_once("orders --count 1 --body one").await;
 
-    let line = format!("consume orders --follow -o json --namesrv {}", cluster.namesrv());
-    let mut following = Process::command("consume", &line, &cluster.path("shown"));
+    let mut following = cluster.spawn("consume", "consume orders --follow -o json");
     let bodies_shown = async || {
         let text = following.log();
         let lines: Vec<&str> = text.lines().filter(|line| line.starts_with('{')).collect();

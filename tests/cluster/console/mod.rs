@@ -9,14 +9,13 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use serde_json::json;
-use signpost_remoting::broker::UpdateConsumerOffsetHeader;
 use signpost_remoting::namesrv::RegisterBrokerHeader;
-use signpost_remoting::{Client, RemotingCommand, request};
+use signpost_remoting::{Client, request};
 use signpost_testkit::needs::{Need, skipped};
 use signpost_testkit::wait::{throughout, until};
 
 use self::browser::{Browser, ENTER};
-use crate::support::calls::{client, messages, register_broker};
+use crate::support::calls::{client, messages, offset_request, register_broker};
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::group::insist;
 
@@ -129,11 +128,8 @@ impl Scene {
         let read = |queue| messages(&self.client, self.broker_a, "orders", queue);
         let stored = async |queue| until("it is read", || read(queue)).await.len();
         let behind = stored(0).await + stored(1).await - 1;
-        let (consumer_group, topic) = (ODD_GROUP.to_owned(), "orders".to_owned());
-        let header =
-            UpdateConsumerOffsetHeader { consumer_group, topic, queue_id: 0, commit_offset: 1 };
-        let command = RemotingCommand::request(request::UPDATE_CONSUMER_OFFSET);
-        insist(&self.client, self.broker_a, command.with_ext(header.to_ext())).await;
+        let commit = offset_request(request::UPDATE_CONSUMER_OFFSET, ODD_GROUP, "orders", "1");
+        insist(&self.client, self.broker_a, commit).await;
         browser.click("Consumers").await;
         let row = format!("{ODD_GROUP} {behind} orders broker-a");
         browser.inspect("consumers", &[&row, "has a host name"]).await;

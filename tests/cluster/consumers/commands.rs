@@ -10,7 +10,6 @@ use crate::commands::bodies;
 use crate::support::brokers::{identity, registration};
 use crate::support::cluster::Cluster;
 use crate::support::consumers::program;
-use crate::support::process::Process;
 use crate::support::program::signpost;
 
 #[tokio::test]
@@ -79,8 +78,7 @@ async fn each_broker_that_has_only_slaves_is_named() {
     cluster.signpost("consumers").await.exits(1, &[x, y]);
     cluster.signpost("explain orders").await.says(&["only stock consumers read"]);
     for (group, said) in [("", x), ("--group g", "orders@x:0 has no master")] {
-        let line = format!("consume orders --follow {group} --namesrv {}", cluster.namesrv());
-        Process::command("consume", &line, &cluster.path("shown")).says(said).await;
+        cluster.spawn("consume", &format!("consume orders --follow {group}")).says(said).await;
     }
 }
 
@@ -112,10 +110,10 @@ async fn a_stopped_produce_says_that_input_is_left() {
     let (cluster, _broker) = Cluster::with_broker(settings()).await;
     let mq = program::connect(&cluster.namesrv()).await;
     program::create(&mq, "orders", 1, 1).await;
-    let (input, log, names) = (cluster.path("input"), cluster.path("said"), cluster.namesrv());
+    let input = cluster.path("input");
     std::fs::write(&input, "line\n".repeat(1000)).expect("written");
-    let line = format!("produce orders --rate 1 --input {} --namesrv {names}", input.display());
-    let mut producer = Process::command("produce", &line, &log);
+    let line = format!("produce orders --rate 1 --input {}", input.display());
+    let mut producer = cluster.spawn("produce", &line);
     program::gets(&mut program::member(&mq, "g", "orders").await, &["line"]).await;
     producer.terminate();
     assert!(!producer.ended().await.success());
@@ -128,7 +126,7 @@ async fn a_stopped_produce_says_that_input_is_left() {
     let _open = std::fs::File::options().read(true).write(true).open(&input).expect("opened");
     std::fs::write(&input, "piped\n").expect("written");
     program::create(&mq, "piped", 1, 1).await;
-    let mut producer = Process::command("produce", &line.replacen("orders", "piped", 1), &log);
+    let mut producer = cluster.spawn("produce", &line.replacen("orders", "piped", 1));
     program::gets(&mut program::member(&mq, "h", "piped").await, &["piped"]).await;
     producer.terminate();
     assert!(producer.ended().await.success(), "{}", producer.log());

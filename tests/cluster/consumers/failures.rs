@@ -134,10 +134,9 @@ async fn groups_lose_nothing_whoever_comes_stops_or_is_killed() {
     assert_eq!(load.is_consumed(ordered.group, || ordered.processed()).await, 0);
 
     // A member in a process of its own is frozen, and then killed.
-    let options =
-        format!("--follow -o json --log off --timeout 30s --namesrv {}", cluster.namesrv());
+    let options = "--follow -o json --log off --timeout 30s";
     let line = format!("consume {TOPIC} --group {} {options}", any.group);
-    let mut member = Process::command("member", &line, &cluster.path("member.log"));
+    let mut member = cluster.spawn("member", &line);
     load.during(async {
         until("it consumes", || async { written(&member).pop().ok_or("nothing") }).await;
         member.pause().await;

@@ -7,7 +7,7 @@ use signpost_remoting::{RemotingCommand, request};
 use signpost_testkit::requests::command;
 
 use super::read;
-use crate::support::calls::{ask, client, done, messages};
+use crate::support::calls::{ask, client, done, messages, offset_request};
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::http;
 use crate::support::patient::{until, until_seen};
@@ -68,12 +68,10 @@ async fn served() -> String {
     let group = ConsumerData { group_name: "g".to_owned(), ..ConsumerData::default() };
     let heartbeat =
         Heartbeat { client_id: "c".to_owned(), consumer_data_set: vec![group], ..<_>::default() };
-    let offset =
-        [("consumerGroup", "g"), ("topic", "orders"), ("queueId", "0"), ("commitOffset", "0")];
     let dead_letter = [("group", "g"), ("offset", "0"), ("delayLevel", "-1")];
     for asked in [
         RemotingCommand::request(request::HEART_BEAT).with_body(heartbeat.to_json()),
-        command(request::UPDATE_CONSUMER_OFFSET, &offset),
+        offset_request(request::UPDATE_CONSUMER_OFFSET, "g", "orders", "0"),
         command(request::CONSUMER_SEND_MSG_BACK, &dead_letter),
     ] {
         until("the broker does it", || done(&client, broker, asked.clone())).await;

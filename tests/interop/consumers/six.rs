@@ -72,10 +72,9 @@ impl Stage<'_> {
     fn commands(&self) -> [Process; 2] {
         GROUPS.map(|group| {
             let ordered = if group == "ordered" { "--ordered" } else { "" };
-            let options = format!("--log off --timeout 30s --namesrv {}", self.cluster.namesrv());
-            let line =
-                format!("consume {TOPIC} --group {group} --follow -o json {ordered} {options}");
-            Process::command(COMMAND, &line, &self.journals.join(group))
+            let options = "--follow -o json --log off --timeout 30s";
+            let line = format!("consume {TOPIC} --group {group} {ordered} {options}");
+            self.cluster.spawn(&format!("journals/{group}"), &line)
         })
     }
 

@@ -25,8 +25,7 @@ pub(super) struct Ours {
 impl Ours {
     /// Runs, and is registered.
     pub(super) async fn start(cluster: &mut Cluster) -> Self {
-        let address = cluster.port();
-        let process = cluster.start_broker(NAME, address, &[DELAY_LEVELS]);
+        let (process, address) = cluster.broker_with(NAME, &[DELAY_LEVELS]).await;
         cluster.same_everywhere("/v1/routes/TBW102", |seen| seen.status == 200).await;
         Self { address, process, client: client() }
     }
