@@ -44,13 +44,10 @@ mod tests {
     use super::*;
     use signpost_client::types::Route;
 
-    fn queues(conf: &str) -> TopicQueues {
-        TopicQueues::of(&Route { order_topic_conf: Some(conf.into()), ..Route::default() })
-    }
-
     #[test]
     fn a_key_keeps_its_queue_and_keys_spread() {
-        let queues = queues("a:4;b:4");
+        let route = Route { order_topic_conf: Some("a:4;b:4".into()), ..Route::default() };
+        let queues = TopicQueues::of(&route);
         let message = Message::new("t", "x");
         let at = |key: &str| ByKey(key).select(&message, &queues).expect("a queue");
         assert_eq!(at("order-7"), 1_207_111_304 % 8);
@@ -59,15 +56,5 @@ mod tests {
         assert!(seen.iter().all(|count| *count > 50), "{seen:?}");
         assert_eq!(at("polygenelubricants"), 0, "the one hash without an absolute value");
         assert_eq!(ByKey("k").select(&message, &TopicQueues::default()), None);
-    }
-
-    #[test]
-    fn a_queue_chooses_itself_if_it_is_there() {
-        let queues = queues("a:2;b:2");
-        let queue = |id| MessageQueue { topic: "t".into(), broker_name: "b".into(), queue_id: id };
-        let message = Message::new("t", "x");
-        assert_eq!(queue(1).select(&message, &queues), Some(3));
-        assert_eq!(queue(2).select(&message, &queues), None);
-        assert_eq!(queue(1).select(&Message::new("u", "x"), &queues), None);
     }
 }

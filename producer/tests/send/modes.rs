@@ -13,7 +13,7 @@ use signpost_testkit::wait::until_true;
 use tokio::time::timeout;
 
 use crate::broker::Mode;
-use crate::{config, message, stage};
+use crate::{config, message, stage, stage_with};
 
 #[tokio::test]
 async fn an_async_send_goes_on_whether_or_not_it_is_awaited() {
@@ -31,9 +31,8 @@ async fn async_sends_are_bounded_by_count_and_by_bytes() {
     for (count, bytes) in [(2, 1 << 20), (100, 10)] {
         let bounds =
             ProducerConfig { max_in_flight: count, max_in_flight_bytes: bytes, ..config() };
-        let stage = stage(1, bounds).await;
+        let stage = stage_with(&[Mode::Slow], bounds).await;
         stage.producer.queues("t").await.unwrap();
-        stage.brokers[0].set(Mode::Slow);
         let first = stage.producer.send_async(&message("12345")).await.unwrap();
         let second = stage.producer.send_async(&message("12345")).await.unwrap();
         let one_more = message("1");
@@ -49,9 +48,8 @@ async fn async_sends_are_bounded_by_count_and_by_bytes() {
 
 #[tokio::test]
 async fn closing_waits_for_what_is_under_way_and_refuses_the_rest() {
-    let stage = stage(1, config()).await;
+    let stage = stage_with(&[Mode::Slow], config()).await;
     stage.producer.queues("t").await.unwrap();
-    stage.brokers[0].set(Mode::Slow);
     let pending = stage.producer.send_async(&message("x")).await.unwrap();
     until_true("it is under way", || stage.brokers[0].seen() == 1).await;
     let (sent, (), ()) = tokio::join!(pending, stage.producer.close(), async {
@@ -130,12 +128,16 @@ async fn an_ordered_send_is_not_retried_on_another_queue() {
     assert!(error.attempts().iter().all(|attempt| attempt.queue == queue), "{error:?}");
     assert_eq!(stage.brokers[1].seen(), 0, "never elsewhere");
 
-    let gone = MessageQueue { queue_id: 4, ..queue };
-    let error = stage.producer.send_to(&message("x"), &gone).await.unwrap_err();
-    assert!(matches!(error.cause(), Cause::NotSelected { .. }) && error.is_definite(), "{error}");
+    let of_other_topic = MessageQueue { topic: "u".into(), ..queue.clone() };
+    for absent in [of_other_topic, MessageQueue { queue_id: 4, ..queue }] {
+        let error = stage.producer.send_to(&message("x"), &absent).await.unwrap_err();
+        assert!(matches!(error.cause(), Cause::NotSelected { .. }), "{error}");
+        assert!(error.is_definite(), "{error}");
+    }
     let last = |_: &Message, queues: &TopicQueues| queues.len().checked_sub(1);
     let sent = stage.producer.send_to(&message("x"), &last).await.unwrap();
     assert_eq!((sent.queue.broker_name.as_str(), sent.queue.queue_id), ("b1", 3));
+    assert_eq!(stage.producer.send_to(&message("x"), &sent.queue).await.unwrap().queue, sent.queue);
 }
 
 #[tokio::test]

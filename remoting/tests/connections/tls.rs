@@ -144,6 +144,14 @@ async fn a_load_balancer_that_passes_tls_through_names_the_client() {
     let (_server, mut stream, mut answer) = begin(PortSecurity::TlsOnly, header, "").await;
     stream.read_exact(&mut answer).await.expect("the answer");
     assert!(answer.ends_with(b"10.1.1.1 true []"), "{}", answer.escape_ascii());
+
+    // Plain text may follow the header too, although the port has keys.
+    let server = start(PortSecurity::Both(TestAuthority::new().keys(&["127.0.0.1"]))).await;
+    let mut stream = TcpStream::connect(&server.at).await.unwrap();
+    stream.write_all(&[&header[..], &frames(&[request(105, 0)])[..]].concat()).await.unwrap();
+    let mut answer = vec![0; stream.read_u32().await.expect("an answer") as usize];
+    stream.read_exact(&mut answer).await.expect("the answer");
+    assert!(answer.ends_with(b"10.1.1.1 false []"), "{}", answer.escape_ascii());
 }
 
 /// What TLS has taken and not sent yet must not get lost when the server stops.

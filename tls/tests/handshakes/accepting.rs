@@ -4,19 +4,10 @@ use std::io::ErrorKind;
 use std::time::{Duration, SystemTime};
 
 use signpost_tls::{AcceptedStream, ServerCheck, TlsClient, replica_name};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, copy, split};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, copy, split};
 use tokio::time::Instant;
 
-use crate::{DAY, TestAuthority, answer, connection, greet, meet, say_hello};
-
-/// Greets a server over TLS or in plain text, and checks its answer.
-async fn greet_as(authority: &TestAuthority, speaks_tls: bool, io: DuplexStream) {
-    if speaks_tls {
-        greet(&TlsClient::new(authority.trust(), ServerCheck::Host), io).await.expect("served");
-    } else {
-        say_hello(io).await.expect("served");
-    }
-}
+use crate::{DAY, TestAuthority, answer, connection, greet, meet};
 
 #[tokio::test]
 async fn a_client_has_the_names_that_the_authority_has_certified() {
@@ -65,31 +56,6 @@ async fn a_port_for_replicas_refuses_everybody_else() {
     drop(near);
     let error = answer(AcceptedStream::from_replica(far, server)).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::UnexpectedEof, "{error}");
-}
-
-#[tokio::test]
-async fn a_load_balancer_may_write_a_header_before_the_handshake() {
-    const HEADER: &[u8] = b"PROXY UNKNOWN\r\n";
-    let authority = TestAuthority::new();
-    let keys = authority.keys(&["server.example"]);
-    for speaks_tls in [false, true] {
-        let (mut near, far) = connection();
-        let mut accepted = AcceptedStream::new(far, Some(keys.clone()));
-        let peer = accepted.peer();
-        assert!(!peer.is_encrypted(), "nothing has been read");
-        near.write_all(HEADER).await.expect("written");
-        let client = greet_as(&authority, speaks_tls, near);
-        let server = async {
-            let mut bytes = [0; 1024];
-            let read = accepted.read(&mut bytes).await?;
-            let rest = bytes[..read].strip_prefix(HEADER).expect("it was written at once");
-            accepted.begin_again(rest);
-            answer(accepted).await
-        };
-        let (answered, ()) = tokio::join!(server, client);
-        answered.expect("served");
-        assert_eq!(peer.is_encrypted(), speaks_tls);
-    }
 }
 
 #[tokio::test(start_paused = true)]
