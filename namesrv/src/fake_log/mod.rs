@@ -23,7 +23,9 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 #[cfg(test)]
 pub(crate) use self::samples::status;
-pub use self::samples::{by, expiry, master, put_kv, queues, registration, unregistration};
+pub use self::samples::{
+    by, expiry, master, put_kv, queues, registration, stock_master, unregistration,
+};
 #[cfg(test)]
 pub(crate) use self::scene::{Scene, secrets_key_file};
 use crate::config::NodeConfig;
@@ -98,8 +100,10 @@ pub struct FakeLog {
 }
 
 impl FakeLog {
-    /// The log of a replica that leads term 1 of three, and its name service.
-    pub fn lead(config: NodeConfig) -> (Arc<Self>, Arc<NameService>) {
+    /// The log of a replica that leads term 1 of three, and its name service. `change` adjusts the default settings.
+    pub fn lead(id: NodeId, change: impl FnOnce(&mut NodeConfig)) -> (Arc<Self>, Arc<NameService>) {
+        let mut config = NodeConfig::new(id, "test");
+        change(&mut config);
         Self::lead_with(config, Vec::new())
     }
 

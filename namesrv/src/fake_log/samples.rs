@@ -32,6 +32,11 @@ pub fn registration(name: &str, seq: u64, topics: &[&str]) -> Register {
     }
 }
 
+/// A registration as a stock broker repeats it: without a claim, on 9876.
+pub fn stock_master(name: &str, topics: &[&str]) -> Register {
+    Register { protocol: Protocol::Remoting, claim: None, ..registration(name, 1, topics) }
+}
+
 /// The removal of whichever registration this broker has, by hand.
 pub fn unregistration(key: BrokerKey) -> RouteCommand {
     RouteCommand::Unregister(Unregister { key, claim: None, epoch: None })

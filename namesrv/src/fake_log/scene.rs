@@ -30,9 +30,7 @@ impl Scene {
 
     /// Like [`Self::new`], but `change` adjusts the settings first.
     pub(crate) fn with(change: impl FnOnce(&mut NodeConfig)) -> Self {
-        let mut config = NodeConfig::new(1, "test");
-        change(&mut config);
-        let (log, service) = FakeLog::lead(config);
+        let (log, service) = FakeLog::lead(1, change);
         Self { log, service }
     }
 

@@ -361,12 +361,17 @@ async fn an_expiry_of_a_former_epoch_is_refused_and_harms_nobody() {
 
 #[tokio::test(start_paused = true)]
 async fn an_unchanged_registration_waits_for_the_outcome_of_the_expiry_too() {
-    let (scene, _) = Scene::with_an_expiry_under_way().await;
+    let (scene, epoch) = Scene::with_an_expiry_under_way().await;
     let repeat = tokio::spawn(scene.register(registration("a", 1, &["TopicA"])));
     sleep(Duration::from_secs(1)).await;
     assert!(!repeat.is_finished());
     assert!(scene.log.decide(Decision::Apply));
     assert_eq!(repeat.await.expect("no panic"), Err(ServiceError::Expired));
+    // A retry after the removal is refused too, and a later write begins a new epoch.
+    scene.log.set_proposals(Proposals::Apply);
+    assert_eq!(scene.register(registration("a", 1, &["TopicA"])).await, Err(ServiceError::Expired));
+    let anew = scene.register(registration("a", 2, &["TopicA"])).await.expect("registered");
+    assert!(anew.epoch > epoch);
 }
 
 #[tokio::test(start_paused = true)]

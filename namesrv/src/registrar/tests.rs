@@ -7,8 +7,10 @@ use tokio::time::sleep;
 
 use crate::answers::{StockRenewal, StockRenewalAnswer};
 use crate::errors::{ServiceError, Unavailable};
-use crate::fake_log::{Decision, Proposals, Rounds, Scene, expiry, master, queues, registration};
-use crate::routes::command::{BrokerKey, Claim, Patch, Protocol, Register, RouteCommand};
+use crate::fake_log::{
+    Decision, Proposals, Rounds, Scene, master, queues, registration, stock_master,
+};
+use crate::routes::command::{BrokerKey, Claim, Patch, Register, RouteCommand};
 
 fn last_proposed(scene: &Scene) -> Register {
     match scene.log.proposed().pop() {
@@ -19,11 +21,6 @@ fn last_proposed(scene: &Scene) -> Register {
 
 fn topics(scene: &Scene) -> Vec<String> {
     scene.tables().topics().map(|(topic, _)| topic.to_string()).collect()
-}
-
-/// A registration as a stock broker repeats it: without a claim, on 9876.
-fn stock(topics: &[&str]) -> Register {
-    Register { protocol: Protocol::Remoting, claim: None, ..registration("a", 1, topics) }
 }
 
 #[tokio::test(start_paused = true)]
@@ -103,17 +100,6 @@ async fn an_answer_that_was_lost_is_unknown_and_the_retry_finds_it_done() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_retry_after_the_removal_is_refused_and_a_later_write_begins_anew() {
-    let scene = Scene::new();
-    let first = scene.register(registration("a", 1, &["T"])).await.expect("registered");
-    scene.log.apply(expiry(master("a"), first.epoch));
-    let retry = scene.register(registration("a", 1, &["T"])).await;
-    assert_eq!(retry, Err(ServiceError::Expired));
-    let anew = scene.register(registration("a", 2, &["T"])).await.expect("registered");
-    assert!(anew.epoch > first.epoch);
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_patch_merges_is_idempotent_and_renews() {
     let scene = Scene::new();
     let epoch = scene.register(registration("a", 1, &["A", "B"])).await.expect("registered").epoch;
@@ -142,7 +128,7 @@ async fn a_patch_merges_is_idempotent_and_renews() {
 async fn a_stock_broker_with_the_name_of_another_cluster_s_raises_the_alarm_and_is_registered() {
     for (address, stand) in [("elsewhere:1", 1), ("a:10911", 0)] {
         let scene = Scene::new();
-        let first = Register { address: "a:10911".into(), ..stock(&["T", "U"]) };
+        let first = Register { address: "a:10911".into(), ..stock_master("a", &["T", "U"]) };
         scene.register_stock(first.clone(), None).await.expect("registered");
         let key = BrokerKey { cluster: "D".into(), ..master("a") };
         let second = Register { key, address: address.into(), ..first };
@@ -155,8 +141,9 @@ async fn a_stock_broker_with_the_name_of_another_cluster_s_raises_the_alarm_and_
 #[tokio::test(start_paused = true)]
 async fn a_stock_broker_begins_anew_only_where_its_former_connection_renewed_the_live_epoch() {
     let scene = Scene::new();
-    let register =
-        async |former| scene.register_stock(stock(&["A", "B"]), former).await.expect("registered");
+    let register = async |former| {
+        scene.register_stock(stock_master("a", &["A", "B"]), former).await.expect("registered")
+    };
     let first = register(None).await;
     assert_eq!(first.content_digest, None, "what a write made of the content is not known yet");
     let epoch = first.registered.epoch;
@@ -175,14 +162,16 @@ async fn a_stock_broker_begins_anew_only_where_its_former_connection_renewed_the
 #[tokio::test(start_paused = true)]
 async fn a_successor_that_somebody_else_began_first_is_joined() {
     let scene = Scene::new();
-    let first = scene.register_stock(stock(&["A", "B"]), None).await.expect("registered");
+    let first =
+        scene.register_stock(stock_master("a", &["A", "B"]), None).await.expect("registered");
     let epoch = first.registered.epoch;
     scene.log.set_proposals(Proposals::Hold);
-    let late = tokio::spawn(scene.register_stock(stock(&["A", "B", "C"]), Some(epoch)));
+    let late = tokio::spawn(scene.register_stock(stock_master("a", &["A", "B", "C"]), Some(epoch)));
     scene.until_held(1).await;
     // Through another leader, whose entries this one inherits before its own is applied.
     let claim = Some(Claim { incarnation: 2, seq: 1 });
-    let begun = scene.log.apply(RouteCommand::Register(Register { claim, ..stock(&["A", "B"]) }));
+    let successor = Register { claim, ..stock_master("a", &["A", "B"]) };
+    let begun = scene.log.apply(RouteCommand::Register(successor));
     scene.log.set_proposals(Proposals::Apply);
     scene.log.decide(Decision::Apply);
     let late = late.await.expect("no panic").expect("joined").registered;
@@ -194,7 +183,7 @@ async fn a_successor_that_somebody_else_began_first_is_joined() {
 async fn repeats_are_answered_one_by_one_in_one_call() {
     let scene = Scene::new();
     let deadline = scene.deadline();
-    let register = || scene.register_stock(stock(&["A", "B"]), None);
+    let register = || scene.register_stock(stock_master("a", &["A", "B"]), None);
     let epoch = register().await.expect("registered").registered.epoch;
     let compared = register().await.expect("unchanged");
     let content_digest = compared.content_digest.expect("compared");

@@ -15,7 +15,6 @@ use super::forwarding::{Envelope, Reply, decode, encode};
 use super::request::Request;
 use super::{NameService, PeerCallHandler};
 use crate::answers::Heartbeat;
-use crate::config::NodeConfig;
 use crate::controller::{GroupCall, GroupState};
 use crate::errors::{Missing, ServiceError, Unavailable};
 use crate::fake_log::{
@@ -37,7 +36,7 @@ struct Pair {
 
 impl Pair {
     fn new() -> Self {
-        Self::of(|node_id| FakeLog::lead(NodeConfig::new(node_id, "test")))
+        Self::of(|node_id| FakeLog::lead(node_id, |_| ()))
     }
 
     fn of(replica: impl Fn(NodeId) -> (Arc<FakeLog>, Arc<NameService>)) -> Self {
@@ -154,7 +153,7 @@ async fn a_deadline_that_passes_after_proposing_is_unknown_and_before_it_is_defi
 #[tokio::test(start_paused = true)]
 async fn a_replica_that_has_moved_tells_the_leader_that_looks_for_it_elsewhere() {
     let pair = Pair::new();
-    let (third_log, third) = FakeLog::lead(NodeConfig::new(3, "test"));
+    let (third_log, third) = FakeLog::lead(3, |_| ());
     third_log.begin_term(1, 1);
     pair.follower_log.set_peer_of(3, Arc::new(PeerCallHandler::to(&third)));
     pair.follower_log.set_calls(Calls::Refuse);
@@ -204,10 +203,10 @@ async fn a_master_is_elected_although_writes_have_reached_their_limit() {
 #[tokio::test(start_paused = true)]
 async fn a_heartbeat_is_forwarded_although_forwarded_writes_have_reached_their_limit() {
     let pair = Pair::of(|node_id| {
-        let mut config = NodeConfig::new(node_id, "test");
-        config.limits.forwards_in_flight = 1;
-        config.limits.forwarded_in_flight = 1;
-        FakeLog::lead(config)
+        FakeLog::lead(node_id, |config| {
+            config.limits.forwards_in_flight = 1;
+            config.limits.forwarded_in_flight = 1;
+        })
     });
     let (operator, deadline) = (pair.follower.by_operator(), pair.follower.deadline());
     let epoch = pair.leader_log.apply(RouteCommand::Register(registration("a", 1, &["T"]))).index;

@@ -18,7 +18,7 @@ use crate::config::NodeConfig;
 use crate::errors::ServiceError;
 use crate::fake_log::{
     Decision, FakeLog, Proposals, Rounds, Scene, master, put_kv, queues, registration,
-    secrets_key_file, unregistration,
+    secrets_key_file, stock_master, unregistration,
 };
 use crate::routes::command::{BrokerKey, Patch, Protocol, Register, RouteCommand};
 
@@ -302,11 +302,7 @@ async fn a_broker_that_asks_has_its_full_time_for_each_change() {
 #[tokio::test(start_paused = true)]
 async fn a_deletion_ends_when_a_stock_broker_that_cannot_be_called_stops_listing_the_topic() {
     let scene = Scene::new();
-    let stock = |topics| Register {
-        protocol: Protocol::Remoting,
-        claim: None,
-        ..registration("a", 1, topics)
-    };
+    let stock = |topics| stock_master("a", topics);
     let (with, without) = (&["T", "U", "V"][..], &["U", "V"][..]);
     scene.register_stock(stock(with), None).await.expect("registered");
     scene.change("T", TopicChange::Delete).await.expect("deleted from the routes");

@@ -68,9 +68,7 @@ impl TestApi {
     }
 
     pub(crate) fn start_with(change: impl FnOnce(&mut NodeConfig)) -> Self {
-        let mut config = NodeConfig::new(1, "tests");
-        change(&mut config);
-        let (log, service) = FakeLog::lead(config);
+        let (log, service) = FakeLog::lead(1, change);
         let token = AdminToken::new(TOKEN).expect("long enough");
         let router = router(Arc::clone(&service), token);
         Self { log, service, router }

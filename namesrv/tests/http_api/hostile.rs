@@ -4,8 +4,8 @@ use axum::body::Body;
 use itertools::{Itertools as _, iproduct};
 use serde_json::json;
 use signpost_client::types::headers::{self, encode_name};
-use signpost_namesrv::fake_log::registration;
-use signpost_namesrv::routes::command::{Protocol, Register, RouteCommand};
+use signpost_namesrv::fake_log::stock_master;
+use signpost_namesrv::routes::command::RouteCommand;
 use signpost_testkit::logs::listen;
 
 use crate::fixture::{BROKER, TestApi};
@@ -351,9 +351,7 @@ const ODD_TOPICS: [&str; 6] = ["shop.orders", "订单", "a/b", "a b", "a,b", "\"
 #[tokio::test(start_paused = true)]
 async fn what_is_listed_can_be_read_and_deleted() {
     let api = TestApi::start();
-    let broker = registration("db1.example 订单", 1, &ODD_TOPICS);
-    let broker = Register { protocol: Protocol::Remoting, claim: None, ..broker };
-    api.log.apply(RouteCommand::Register(broker));
+    api.log.apply(RouteCommand::Register(stock_master("db1.example 订单", &ODD_TOPICS)));
     let listed = api.get("/v1/topics").await.json();
     assert_eq!(listed["topics"].as_array().map(Vec::len), Some(ODD_TOPICS.len()), "{listed}");
     let together = ODD_TOPICS.into_iter().filter(|it| !it.contains(',')).map(encode_name).join(",");

@@ -14,7 +14,7 @@ use crate::fixture::{TOKEN, TestApi};
 async fn the_status_is_this_replicas_own_view() {
     let api = TestApi::with_broker(&["A"]).await;
     let status = api.get("/v1/cluster").await.json();
-    let expected = json!({"cluster":uuid::Uuid::from_u128(0xC1),"clusterName":"tests","nodeId":1,"role":"leader","term":1,
+    let expected = json!({"cluster":uuid::Uuid::from_u128(0xC1),"clusterName":"test","nodeId":1,"role":"leader","term":1,
         "leader":1,"applied":api.log.last_index(),"digest":format!("{:032x}", api.log.digest()),"members":status["members"]});
     assert_eq!(status, expected);
     let member = json!({"id":3,"role":"voter","peer":"peer-3:7876","http":"http-3:8876","remoting":"remoting-3:9876",

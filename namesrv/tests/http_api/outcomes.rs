@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use signpost_client::types::headers;
-use signpost_namesrv::config::NodeConfig;
 use signpost_namesrv::fake_log::{Calls, FakeLog, Rounds};
 use signpost_namesrv::service::PeerCallHandler;
 use signpost_raft::rounds::ReadError;
@@ -129,7 +128,7 @@ async fn a_deadline_is_bounded() {
 
 #[tokio::test(start_paused = true)]
 async fn a_forward_that_never_left_is_definite_and_a_lost_answer_is_not() {
-    let (_log, leader) = FakeLog::lead(NodeConfig::new(2, "tests"));
+    let (_log, leader) = FakeLog::lead(2, |_| ());
     let api = TestApi::start();
     api.log.begin_term(2, 2);
     api.log.set_peer(Arc::new(PeerCallHandler::to(&leader)));

@@ -4,7 +4,6 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use signpost_namesrv::config::NodeConfig;
 use signpost_namesrv::fake_log::{FakeLog, Rounds, registration};
 use signpost_namesrv::gateway::listener::{ReservedAddress, serve_secured};
 use signpost_namesrv::routes::command::RouteCommand;
@@ -18,7 +17,7 @@ use crate::replica::{DEADLINE, Peer, Replica, look_up, request};
 
 /// Starts a replica without data. When the returned future is awaited, it stops the replica and waits for its end.
 fn empty_replica() -> (Arc<FakeLog>, SocketAddr, impl Future<Output = ()>) {
-    let (log, service) = FakeLog::lead(NodeConfig::new(1, "tests"));
+    let (log, service) = FakeLog::lead(1, |_| ());
     log.set_status(|status| status.initialized = false);
     let closed = ReservedAddress::bind(([127, 0, 0, 1], 0).into()).expect("a free port");
     let (address, stop) = (closed.local_addr().expect("bound"), CancellationToken::new());

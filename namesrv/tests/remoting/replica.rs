@@ -10,12 +10,10 @@ use futures_util::{SinkExt, StreamExt};
 use http_body_util::BodyExt;
 use serde_json::Value;
 use signpost_namesrv::config::NodeConfig;
-use signpost_namesrv::fake_log::{FakeLog, master, registration};
+use signpost_namesrv::fake_log::{FakeLog, master, registration, stock_master};
 use signpost_namesrv::gateway::listener as remoting;
 use signpost_namesrv::http::{AdminToken, router};
-use signpost_namesrv::routes::command::{
-    BrokerKey, Protocol, Register, RouteCommand, RouteOutcome,
-};
+use signpost_namesrv::routes::command::{BrokerKey, Register, RouteCommand, RouteOutcome};
 use signpost_namesrv::service::NameService;
 use signpost_remoting::{FrameCodec, RemotingCommand};
 pub(crate) use signpost_testkit::requests::{command as request, route as look_up};
@@ -55,9 +53,7 @@ impl Replica {
     }
 
     pub(crate) async fn start_with(change: impl FnOnce(&mut NodeConfig)) -> Self {
-        let mut config = NodeConfig::new(1, "tests");
-        change(&mut config);
-        let (log, service) = FakeLog::lead(config);
+        let (log, service) = FakeLog::lead(1, change);
         let (listener, address) = signpost_testkit::listen().await;
         let never = CancellationToken::new();
         let task = tokio::spawn(remoting::serve_on(Arc::clone(&service), listener, never));
@@ -153,8 +149,7 @@ impl Peer {
 
 pub(crate) fn stock_broker(name: &str, id: u64, address: &str, topics: &[&str]) -> Register {
     let (key, address) = (BrokerKey { id, ..master(name) }, address.to_owned());
-    let protocol = Protocol::Remoting;
-    Register { key, protocol, claim: None, address, ..registration(name, 1, topics) }
+    Register { key, address, ..stock_master(name, topics) }
 }
 
 /// A body that is standard JSON.

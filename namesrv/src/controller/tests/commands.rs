@@ -6,9 +6,9 @@ use signpost_testkit::random::Random;
 
 use super::*;
 use crate::access::{ACCESS_VERSION, Identity};
-use crate::fake_log::{by, master, registration};
+use crate::fake_log::{by, master, stock_master};
 use crate::routes::RouteTables;
-use crate::routes::command::{Protocol, Register, RouteCommand, RouteOutcome};
+use crate::routes::command::{Register, RouteCommand, RouteOutcome};
 
 /// Any command, as a confused leader or broker might have it proposed: late, twice, or with wrong epochs.
 fn any_command(random: &mut Random, group: Option<&Group>) -> RouteCommand {
@@ -32,8 +32,7 @@ fn any_command(random: &mut Random, group: Option<&Group>) -> RouteCommand {
         29 => GroupChange::Prefer(Some(id)),
         30 if random.one_in(10) => GroupChange::Adopt { master_epoch: master_epoch + 1 },
         _ => {
-            let (protocol, sample) = (Protocol::Remoting, registration("a", 1, &["T", "U"]));
-            let mut register = Register { address, protocol, claim: None, ..sample };
+            let mut register = Register { address, ..stock_master("a", &["T", "U"]) };
             register.key.id = if random.one_in(2) { 0 } else { id };
             register.data_version.state_version = master_epoch.into();
             return RouteCommand::Register(register);

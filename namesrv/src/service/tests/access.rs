@@ -15,9 +15,9 @@ use crate::fake_log::secrets_key_file;
 /// A replica whose secrets key consists of this byte.
 fn replica(node_id: NodeId, key: Option<u8>) -> (Arc<FakeLog>, Arc<NameService>) {
     let file = key.map(secrets_key_file);
-    let mut config = NodeConfig::new(node_id, "test");
-    config.remoting.secrets_key_file = file.as_ref().map(|file| file.path().into());
-    FakeLog::lead(config)
+    FakeLog::lead(node_id, |config| {
+        config.remoting.secrets_key_file = file.as_ref().map(|file| file.path().into());
+    })
 }
 
 impl Pair {

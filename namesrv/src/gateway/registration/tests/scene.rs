@@ -143,9 +143,7 @@ impl ClusterScene {
         let mut replicas = BTreeMap::new();
         let hosts = Arc::new(Hosts { port: Mutex::new(Port::Refuses), dialled: Mutex::default() });
         for id in 1..=3 {
-            let mut config = NodeConfig::new(id, "test");
-            change(&mut config);
-            let (log, service) = FakeLog::lead(config);
+            let (log, service) = FakeLog::lead(id, &change);
             log.begin_term(1, 1);
             service.dial_brokers_over(Arc::clone(&hosts) as Arc<dyn Network>);
             replicas.insert(id, Replica::open(log, service));

@@ -67,12 +67,12 @@ struct SecuredReplica {
 impl SecuredReplica {
     async fn start(security: PortSecurity, trusted_network: &str) -> Self {
         let file = secrets_key_file(7);
-        let mut config = NodeConfig::new(1, "test");
-        config.remoting.secrets_key_file = Some(file.path().into());
-        config.remoting.trusted_networks = vec![trusted_network.parse().expect("a network")];
-        // Lookups take their fast path then, and all other reads the usual one.
-        config.remoting.reads = RemotingReads::Local;
-        let (log, service) = FakeLog::lead(config);
+        let (log, service) = FakeLog::lead(1, |config| {
+            config.remoting.secrets_key_file = Some(file.path().into());
+            config.remoting.trusted_networks = vec![trusted_network.parse().expect("a network")];
+            // Lookups take their fast path then, and all other reads the usual one.
+            config.remoting.reads = RemotingReads::Local;
+        });
         log.apply(RouteCommand::SetClusterVersion(2));
         let replica = Self::serve(log, service, security).await;
         replica.add("reader", AccessRole::Reader, &[]).await;

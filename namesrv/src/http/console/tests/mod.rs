@@ -19,7 +19,6 @@ use super::parts::url;
 use super::{ConsoleAction, LOGIN, PATHS, Target};
 use crate::access::token_hash;
 use crate::alarms::NAME_IN_TWO_CLUSTERS;
-use crate::config::NodeConfig;
 use crate::fake_log::{FakeLog, registration};
 use crate::http::{AdminToken, HttpApi, router};
 use crate::routes::command::{Register, RouteCommand};
@@ -52,9 +51,9 @@ struct Answer {
 
 impl ConsoleScene {
     async fn new() -> Self {
-        let mut config = NodeConfig::new(1, "tests");
-        config.remoting.console_hosts = vec!["Balancer.example".into()];
-        let (log, service) = FakeLog::lead(config);
+        let (log, service) = FakeLog::lead(1, |config| {
+            config.remoting.console_hosts = vec!["Balancer.example".into()];
+        });
         let http = router(Arc::clone(&service), AdminToken::new(TOKEN).expect("long enough"));
         let scene = Self { log, service, http };
         scene.log.apply(RouteCommand::SetClusterVersion(2));

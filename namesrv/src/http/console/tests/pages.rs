@@ -9,7 +9,7 @@ use crate::service::PeerCallHandler;
 
 #[tokio::test(start_paused = true)]
 async fn a_follower_shows_the_leaders_leases_and_compares_digests() {
-    let lead = |id| FakeLog::lead(NodeConfig::new(id, "tests"));
+    let lead = |id| FakeLog::lead(id, |_| ());
     let ((leaders_log, leader), (log, service)) = (lead(2), lead(1));
     log.begin_term(2, 2);
     // The new term has begun with an entry.
