@@ -34,9 +34,6 @@ pub struct Assembly {
 
 impl Assembly {
     /// Checks the settings, reads the key for signing secrets, and makes an empty machine.
-    ///
-    /// # Errors
-    /// The first setting that is wrong.
     pub fn new(config: NodeConfig) -> Result<(Self, RouteMachine), ServiceError> {
         config.validate()?;
         let key_file = config.remoting.secrets_key_file.as_deref();

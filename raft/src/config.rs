@@ -83,9 +83,6 @@ impl Config {
     }
 
     /// Checks this configuration.
-    ///
-    /// # Errors
-    /// The setting that is wrong, and what was expected.
     pub fn validate(&self) -> Result<(), String> {
         if self.node_id == 0 {
             return Err("node-id: expected a number above 0".into());

@@ -14,9 +14,6 @@ pub static TOKEN: LazyLock<Option<&str>> = LazyLock::new(|| {
 });
 
 /// Adds the credentials that the scenarios need, and enforces access control.
-///
-/// # Errors
-/// What the cluster answers.
 pub async fn enforce(admin: &Client) -> Result<(), CallError> {
     if let Some(token) = *TOKEN {
         let hash = hex::encode(digest(&SHA256, token.as_bytes()));

@@ -42,9 +42,6 @@ pub(crate) struct SecretsKey(LessSafeKey);
 
 impl SecretsKey {
     /// Reads the key from a file.
-    ///
-    /// # Errors
-    /// What is wrong with the file.
     pub(crate) fn load(file: &Path) -> Result<Self, String> {
         let mut text = String::new();
         File::open(file)

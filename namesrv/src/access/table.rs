@@ -232,9 +232,6 @@ impl AccessTable {
     }
 
     /// Checks what is derived, and that each proof belongs to one credential.
-    ///
-    /// # Errors
-    /// A sentence that says what is wrong.
     pub(crate) fn check(&self) -> Result<(), String> {
         let mut anew = Self { settings: self.settings.clone(), ..Self::default() };
         for (name, credential) in &self.credentials {

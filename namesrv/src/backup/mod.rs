@@ -143,9 +143,6 @@ impl Backup {
     }
 
     /// Reads a file to its end, and checks all of it: every byte, and that the tables fit together and to their digest.
-    ///
-    /// # Errors
-    /// See [`BackupError`].
     pub fn read(file: impl Read) -> Result<Self, BackupError> {
         let mut frames = FrameReader::open(file)?;
         let header = frames.next_frame()?.unwrap_or_default();
@@ -166,9 +163,6 @@ impl Backup {
     }
 
     /// The signing keys that a replica with this secrets key cannot decrypt. Without a file these are all.
-    ///
-    /// # Errors
-    /// What is wrong with the file.
     pub fn locked_keys(&self, secrets_key_file: Option<&Path>) -> Result<Vec<LockedKey>, String> {
         let key = secrets_key_file.map(SecretsKey::load).transpose()?;
         let access = self.tables.access();

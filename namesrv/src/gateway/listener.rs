@@ -49,9 +49,6 @@ impl ReservedAddress {
     }
 
     /// The address, with the port that the system has chosen if port 0 was given.
-    ///
-    /// # Errors
-    /// Those of the system.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         self.0.local_addr()
     }

@@ -22,9 +22,6 @@ pub struct AdminToken(Secret);
 
 impl AdminToken {
     /// A token of 16 or more visible ASCII characters.
-    ///
-    /// # Errors
-    /// What is wrong with it.
     pub fn new(secret: &str) -> Result<Self, String> {
         if secret.len() < TOKEN_BYTES_MIN || !secret.bytes().all(|byte| byte.is_ascii_graphic()) {
             return Err(format!(

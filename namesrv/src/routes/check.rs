@@ -17,9 +17,6 @@ impl RouteTables {
     }
 
     /// Checks the digest, the content digests, the derived tables, and the invariants that `tables.rs` lists.
-    ///
-    /// # Errors
-    /// A sentence that says what is wrong.
     pub fn check(&self) -> Result<(), String> {
         self.check_live()?;
         self.check_addresses()?;

@@ -64,9 +64,6 @@ pub(super) fn read_value<T>(
 }
 
 /// Reads a body of either form as serde reads it. It is for the answers of a broker that the caller has chosen to trust.
-///
-/// # Errors
-/// It is not the expected JSON.
 pub fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, BodyError> {
     serde_json::from_slice(&JsonSizes::of(body)?.quote_keys(body)?).map_err(refused)
 }
