@@ -25,7 +25,7 @@ const ASK_INTERVAL: Duration = Duration::from_millis(200);
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How long a replica may take to say who it is.
-const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
+pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// How long a member may take to answer before an operator is told that it is gone.
 const LAST_PROBE_TIMEOUT: Duration = Duration::from_secs(3);

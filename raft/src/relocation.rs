@@ -17,6 +17,7 @@ use futures_util::future::join_all;
 use tokio::time::sleep;
 
 use crate::config::Config;
+use crate::lifecycle::PROBE_TIMEOUT;
 use crate::machine::NodeId;
 use crate::peer::hello::ReplicaInfo;
 use crate::running::RunningReplica;
@@ -29,9 +30,6 @@ const SEARCH_INTERVAL: Duration = Duration::from_millis(200);
 
 /// How often members are looked for while a leader is known.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-
-/// How long a replica may take to say who it is.
-const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Looks for the members that this replica needs and that `--peers` has at another address. A follower that knows the
 /// leader needs no other member.

@@ -75,7 +75,7 @@ impl GroupState {
 
 impl AdmittedCaller {
     /// Makes a call about a group. `T` is [`GroupState`], unless the call says otherwise.
-    pub(crate) async fn call_group<T: TryFrom<Answer, Error = Answer>>(
+    pub(crate) async fn call_group<T: TryFrom<Answer>>(
         &self,
         (cluster, name): (Option<ClusterName>, BrokerName),
         call: GroupCall,

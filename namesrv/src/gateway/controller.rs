@@ -223,7 +223,7 @@ pub(super) fn apply_id(Admitted { shared, caller, request, .. }: Admitted<'_>) -
 }
 
 /// Has the leader make a call. `code_of` gives the response code of a refusal, which depends on the request.
-fn ask_leader<T: TryFrom<Answer, Error = Answer> + Send>(
+fn ask_leader<T: TryFrom<Answer> + Send>(
     shared: &Arc<Shared>,
     caller: AdmittedCaller,
     group: (Option<ClusterName>, BrokerName),

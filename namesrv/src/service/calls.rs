@@ -90,7 +90,7 @@ impl AdmittedCaller {
     }
 
     /// Executes a request on the leader. `T` is the type inside the [`Answer`] to this request.
-    pub(crate) async fn call<T: TryFrom<Answer, Error = Answer>>(
+    pub(crate) async fn call<T: TryFrom<Answer>>(
         &self,
         request: Request,
         deadline: Instant,
@@ -136,7 +136,7 @@ impl NameService {
         let answers: Vec<StockRenewalAnswer> = self.call(None, request, deadline).await?;
         match answers.len() == count {
             true => Ok(answers),
-            false => Err(mismatch(&Answer::Renewals(answers))),
+            false => Err(mismatch::<Vec<StockRenewalAnswer>>()),
         }
     }
 

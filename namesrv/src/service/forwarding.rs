@@ -32,7 +32,7 @@ const REPLY_MARGIN_MAX: Duration = Duration::from_millis(100);
 impl NameService {
     /// Executes a request here if this replica leads, and otherwise forwards it to the leader. If `caller` is None,
     /// this replica makes the request in its own name. `T` is the type inside the [`Answer`] to this request.
-    pub(crate) async fn call<T: TryFrom<Answer, Error = Answer>>(
+    pub(crate) async fn call<T: TryFrom<Answer>>(
         self: &Arc<Self>,
         caller: Option<&Caller>,
         request: Request,
@@ -51,7 +51,7 @@ impl NameService {
             }
             None => Err(Unavailable::NoLeader.into()),
         };
-        T::try_from(answer?).map_err(|answer| mismatch(&answer))
+        T::try_from(answer?).map_err(|_| mismatch::<T>())
     }
 
     /// Adds the caller to the request. Earlier releases cannot read the caller, so it is left out while the cluster's
@@ -236,8 +236,8 @@ pub(crate) fn decode<T: for<'a> Deserialize<'a>>(bytes: &[u8]) -> Result<T, Stri
     }
 }
 
-/// Logs an answer whose type does not fit the request, and returns the error for the caller. Only a bug can cause this.
-pub(super) fn mismatch(answer: &Answer) -> ServiceError {
-    tracing::error!(?answer, "the type of an answer does not match its request");
+/// Logs an answer that is not the expected `T`, and returns the error for the caller. Only a bug can cause this.
+pub(super) fn mismatch<T>() -> ServiceError {
+    tracing::error!(expected = std::any::type_name::<T>(), "an answer does not fit its request");
     ServiceError::unknown("the leader's answer makes no sense")
 }

@@ -33,7 +33,7 @@ impl NameService {
             let moved = status.wait_for(|status| status.moved_to.is_some());
             let Ok(moved) = moved.await.map(|status| status.clone()) else { return };
             let reply = self.report_move(&moved).await;
-            match reply.and_then(|answer| answer.try_into().map_err(|other| mismatch(&other))) {
+            match reply.and_then(|answer| answer.try_into().map_err(|_| mismatch::<Written>())) {
                 Ok(Written { index, .. }) => {
                     pause = PAUSE_MIN;
                     let learnt = status.wait_for(|status| status.membership_index >= index);

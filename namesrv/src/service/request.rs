@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
+use derive_more::{From, TryInto};
 use serde::{Deserialize, Serialize};
 use signpost_raft::machine::{Index, NodeId};
 
@@ -119,31 +120,9 @@ pub(crate) struct RenewalWithIdentity {
     pub(super) renewal: StockRenewal,
 }
 
-/// Declares [`Answer`], and converts each type to its variant and back.
-macro_rules! answers {
-    ($($variant:ident($type:ty),)*) => {
-        /// The answer to a [`Request`]. Sent between replicas: variants are only ever appended.
-        #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, derive_more::From)]
-        pub(crate) enum Answer {
-            $($variant($type),)*
-        }
-
-        $(
-            impl TryFrom<Answer> for $type {
-                type Error = Answer;
-
-                fn try_from(answer: Answer) -> Result<Self, Answer> {
-                    match answer {
-                        Answer::$variant(value) => Ok(value),
-                        other => Err(other),
-                    }
-                }
-            }
-        )*
-    };
-}
-
-answers! {
+/// The answer to a [`Request`]. Sent between replicas: variants are only ever appended.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, From, TryInto)]
+pub(crate) enum Answer {
     Registered(Registered),
     Patched(Patched),
     Renewed(Renewed),

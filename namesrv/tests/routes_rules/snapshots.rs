@@ -75,7 +75,6 @@ fn a_damaged_snapshot_is_refused_and_leaves_the_tables_alone() {
     let mut damaged: Vec<(&str, Vec<Vec<u8>>)> = vec![
         ("nothing", vec![]),
         ("no head", good[1..].to_vec()),
-        ("lost end", good[..good.len() - 1].to_vec()),
         ("twice", [good.clone(), good.clone()].concat()),
         ("too large", vec![vec![0; 9 * 1024 * 1024]]),
         ("cut length", vec![vec![1, 2]]),

@@ -9,7 +9,7 @@ use smart_default::SmartDefault;
 
 /// A sorted map for tables that are read once. Its entries are in one list without gaps, while a `BTreeMap` may
 /// take twice their size, and space for eleven entries if there is one. Inserting an entry takes linear time.
-#[derive(Clone, SmartDefault, PartialEq, Eq)]
+#[derive(Clone, SmartDefault, PartialEq, Eq, derive_more::IntoIterator)]
 pub struct Table<K, V>(Vec<(K, V)>);
 
 impl<K: Ord, V> Table<K, V> {
@@ -146,15 +146,6 @@ impl<K: Ord, V> FromIterator<(K, V)> for Table<K, V> {
 impl<K: Ord, V, const N: usize> From<[(K, V); N]> for Table<K, V> {
     fn from(entries: [(K, V); N]) -> Self {
         Self::of_listed(Vec::from(entries))
-    }
-}
-
-impl<K, V> IntoIterator for Table<K, V> {
-    type Item = (K, V);
-    type IntoIter = std::vec::IntoIter<(K, V)>;
-
-    fn into_iter(self) -> Self::IntoIter {
-        self.0.into_iter()
     }
 }
 
