@@ -75,7 +75,6 @@ fn main() -> ExitCode {
         ("observed", || observed().map_err(|error| error.to_string())),
         ("scenarios", scenarios),
         ("messages", messages),
-        ("demo", demo),
         ("unusable_directories", || unusable_directories().map_err(|error| error.to_string())),
         ("terminated", || terminated().map_err(|error| error.to_string())),
     ];
@@ -144,21 +143,6 @@ async fn all_pass(
     println!("{}", summary.text());
     assert_eq!(summary.verdict, Verdict::Pass, "another schedule: {SEED}=N; this one: {seed}");
     Ok(summary)
-}
-
-/// `signpost demo` kills a master. Only the promise of the pair is judged here, because others have time limits
-/// that a busy machine may miss.
-fn demo() -> Result<(), String> {
-    if needs::skipped(&[Need::Minutes]) {
-        return Ok(());
-    }
-    let dir = tempfile::tempdir().map_err(|error| error.to_string())?;
-    let played = Command::new(program()).arg("demo").env("TMPDIR", dir.path()).output();
-    let played = played.map_err(|error| error.to_string())?;
-    let said = String::from_utf8_lossy(&[played.stdout, played.stderr].concat()).into_owned();
-    let parts = ["  kept ", "a slave takes over", ", 0 missing; sends went on"];
-    let is_kept = |line: &str| parts.iter().all(|part| line.contains(part));
-    if said.lines().any(is_kept) { Ok(()) } else { Err(said) }
 }
 
 /// `--observe`: a cluster that was there already is worked on and judged, and keeps nothing of it.

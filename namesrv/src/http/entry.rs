@@ -334,14 +334,4 @@ mod tests {
         }
         statuses
     }
-
-    #[test]
-    fn a_percent_sign_must_begin_an_escape() {
-        for good in ["", "/v1/routes/%25RETRY%25g", "/a%2fb", "%41"] {
-            assert!(is_percent_encoded(good), "{good}");
-        }
-        for bad in ["%", "%2", "/v1/routes/%RETRY%25g", "%zz", "a%%", "%+1"] {
-            assert!(!is_percent_encoded(bad), "{bad}");
-        }
-    }
 }

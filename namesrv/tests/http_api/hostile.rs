@@ -54,6 +54,8 @@ async fn paths() {
         ("GET /v1/routes/%ff%fe", "path"),
         ("GET /v1/routes/%RETRY%25g", "path"),
         ("GET /v1/routes/TopicA%", "path"),
+        ("GET /v1/routes/%2", "path"),
+        ("GET /v1/routes/%+1", "path"),
         (r#"PUT /v1/brokers/C/broker-a/-1 {"address":"a:1"}"#, "id"),
         (r#"PUT /v1/brokers/C/broker-a/9007199254740992 {"address":"a:1"}"#, "id"),
         (r#"PUT /v1/brokers/C%20D/broker-a/0 {"address":"a:1"}"#, "cluster"),
