@@ -112,7 +112,7 @@ impl Shared {
         loop {
             let now = Instant::now();
             if now >= launch_at && now < launch_before {
-                let next = self.replicas.lock().next(&tried);
+                let next = self.replicas.lock().next(now, &tried);
                 if let Some(endpoint) = next {
                     tried.push(endpoint.number);
                     let until = self.attempt_deadline(request, now, deadline);
@@ -147,6 +147,7 @@ impl Shared {
                             false => failures.add_cut_short(cause, maybe_done),
                         }
                         if maybe_done && request.kind == RequestKind::Once {
+                            self.replicas.lock().prefer_untried(Instant::now(), &tried);
                             return Err(failures.given_up());
                         }
                         launch_at = Instant::now();

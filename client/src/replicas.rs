@@ -1,8 +1,8 @@
 //! Which replica to ask. Pure: the time is an argument.
 //!
-//! The last replica that answered comes first. Those that have failed since their last answer come after the others, in the
-//! order in which their backoffs end. One that says it was removed from the cluster (421) is asked only when all given
-//! ones are gone, because its address may be a load balancer's.
+//! The last replica that answered comes first. One that failed is asked only after the others for some time, which gets
+//! longer with each failure. One that says it was removed from the cluster (421) is asked only when all given ones
+//! are gone, because its address may be a load balancer's.
 //!
 //! A client may also follow the cluster's members, because replicas are replaced and change their addresses while it runs.
 //! It prefers the replicas that it was given: they may be a load balancer, and the members' own addresses may not be
@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use crate::connection::Endpoint;
 
-/// The backoff after the first failure. It doubles up to [`MAX_ASIDE`].
+/// How long a replica comes after the others after its first failure. The time doubles up to [`MAX_ASIDE`].
 const MIN_ASIDE: Duration = Duration::from_millis(200);
 const MAX_ASIDE: Duration = Duration::from_secs(5);
 /// The maximum number of replicas that a client knows.
@@ -75,19 +75,24 @@ impl Replicas {
     }
 
     /// The best one that is not in `tried`. `None` means that all have been tried.
-    pub(crate) fn next(&self, tried: &[usize]) -> Option<Arc<Endpoint>> {
+    pub(crate) fn next(&self, now: Instant, tried: &[usize]) -> Option<Arc<Endpoint>> {
         let is_preferred = |replica: &Replica| replica.endpoint.number == self.preferred;
         let first = self.list.iter().position(is_preferred).unwrap_or(0);
         let given_are_gone = self.list.iter().all(Replica::is_gone);
         let may_be_asked = |replica: &Replica| {
-            given_are_gone
-                || (!replica.removed && (!replica.is_member_only || is_preferred(replica)))
+            (given_are_gone || !replica.removed)
+                && (!replica.is_member_only || given_are_gone || is_preferred(replica))
         };
         let in_turn = self.list[first..].iter().chain(&self.list[..first]);
         in_turn
             .filter(|replica| !tried.contains(&replica.endpoint.number) && may_be_asked(replica))
-            .min_by_key(|replica| replica.aside_until)
+            .min_by_key(|replica| replica.aside_until.filter(|until| *until > now))
             .map(|replica| Arc::clone(&replica.endpoint))
+    }
+
+    /// Lets the next call begin where this one would have gone on, if it could be repeated.
+    pub(crate) fn prefer_untried(&mut self, now: Instant, tried: &[usize]) {
+        self.preferred = self.next(now, tried).map_or(self.preferred, |next| next.number);
     }
 
     /// It has answered, and is asked first from now on.
@@ -175,9 +180,9 @@ mod tests {
         Replicas::new(vec!["a:1".into(), "b:1".into(), "c:1".into()], 4)
     }
 
-    fn order(replicas: &Replicas) -> Vec<usize> {
+    fn order(replicas: &Replicas, now: Instant) -> Vec<usize> {
         let mut tried = Vec::new();
-        while let Some(endpoint) = replicas.next(&tried) {
+        while let Some(endpoint) = replicas.next(now, &tried) {
             tried.push(endpoint.number);
         }
         tried
@@ -186,27 +191,29 @@ mod tests {
     #[test]
     fn the_last_good_one_comes_first_and_the_failed_last() {
         let (mut replicas, now) = (three(), Instant::now());
-        assert_eq!(order(&replicas), [1, 2, 0], "started at 4 % 3");
+        assert_eq!(order(&replicas, now), [1, 2, 0], "started at 4 % 3");
         replicas.succeeded(2);
-        assert_eq!(order(&replicas), [2, 0, 1]);
+        assert_eq!(order(&replicas, now), [2, 0, 1]);
         replicas.failed(2, now);
-        assert_eq!(order(&replicas), [0, 1, 2], "set aside, still there");
-        (0..3).for_each(|number| replicas.failed(number, now));
-        assert_eq!(order(&replicas), [0, 1, 2], "longer the second time");
-        (0..100).for_each(|_| replicas.failed(2, now));
-        (0..2).for_each(|number| replicas.failed(number, now + MAX_ASIDE));
-        assert_eq!(order(&replicas), [2, 0, 1], "bounded");
+        assert_eq!(order(&replicas, now), [0, 1, 2], "set aside, still there");
+        assert_eq!(order(&replicas, now + MIN_ASIDE), [2, 0, 1], "its time is over");
+        replicas.failed(2, now);
+        assert_eq!(order(&replicas, now + MIN_ASIDE), [0, 1, 2], "longer the second time");
+        for _ in 0..100 {
+            replicas.failed(2, now);
+        }
+        assert_eq!(order(&replicas, now + MAX_ASIDE), [2, 0, 1], "bounded");
     }
 
     #[test]
     fn removed_ones_are_left_out_until_no_other_is_left() {
-        let mut replicas = three();
+        let (mut replicas, now) = (three(), Instant::now());
         replicas.removed(1, vec!["a:1".into(), "d:1".into()]);
-        assert_eq!(order(&replicas), [2, 3, 0], "without 1, with the one it named");
+        assert_eq!(order(&replicas, now), [2, 3, 0], "without 1, with the one it named");
         for at in [0, 2, 3] {
             replicas.removed(at, Vec::new());
         }
-        assert_eq!(order(&replicas).len(), 4, "all removed: ask them all again");
+        assert_eq!(order(&replicas, now).len(), 4, "all removed: ask them all again");
         replicas.removed(0, (0..1000).map(|n| format!("x{n}:1")).collect());
         assert_eq!(replicas.list.len(), MAX_REPLICAS);
     }
@@ -221,30 +228,30 @@ mod tests {
         let (mut replicas, now) = (three(), Instant::now());
         members(&mut replicas, 7, &["b:1", "d:1", "e:1"]);
         assert_eq!(replicas.authorities(), ["a:1", "b:1", "c:1", "d:1", "e:1"]);
-        assert_eq!(order(&replicas), [1, 2, 0], "the given ones alone");
+        assert_eq!(order(&replicas, now), [1, 2, 0], "the given ones alone");
         (0..3).for_each(|number| replicas.failed(number, now));
-        assert_eq!(order(&replicas).len(), 3, "a load balancer may close a connection");
+        assert_eq!(order(&replicas, now).len(), 3, "a load balancer may close a connection");
         (0..3).for_each(|number| replicas.failed(number, now));
-        assert_eq!(order(&replicas)[..2], [3, 4], "they seem to be gone");
+        assert_eq!(order(&replicas, now)[..2], [3, 4], "they seem to be gone");
         replicas.succeeded(4);
         replicas.succeeded(0);
-        assert_eq!(order(&replicas), [0, 1, 2], "one is back");
+        assert_eq!(order(&replicas, now), [0, 1, 2], "one is back");
         replicas.succeeded(4);
-        assert_eq!(order(&replicas)[0], 4, "the last good one, whoever named it");
+        assert_eq!(order(&replicas, now)[0], 4, "the last good one, whoever named it");
         members(&mut replicas, 9, &["f:1"]);
         assert_eq!(replicas.authorities(), ["a:1", "b:1", "c:1", "f:1"], "4 is none any more");
         replicas.succeeded(4);
         replicas.failed(4, now);
-        assert_eq!(order(&replicas)[0], 0, "and a late answer of it changes nothing");
+        assert_eq!(order(&replicas, now)[0], 0, "and a late answer of it changes nothing");
     }
 
     #[test]
     fn a_removed_replicas_address_may_be_a_members_again() {
-        let mut replicas = three();
+        let (mut replicas, now) = (three(), Instant::now());
         replicas.removed(0, Vec::new());
-        assert_eq!(order(&replicas), [1, 2]);
+        assert_eq!(order(&replicas, now), [1, 2]);
         members(&mut replicas, 7, &["a:1"]);
-        assert_eq!(order(&replicas), [1, 2, 0]);
+        assert_eq!(order(&replicas, now), [1, 2, 0]);
     }
 
     #[test]

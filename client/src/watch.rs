@@ -229,7 +229,7 @@ impl WatchTask {
             if generation != table.generation {
                 return;
             }
-            let chosen = self.client.shared.replicas.lock().next(&[]);
+            let chosen = self.client.shared.replicas.lock().next(Instant::now(), &[]);
             let Some(endpoint) = chosen else { return };
             // This is a clone, so `run` still sees a change on its own receiver.
             let mut wanted = self.wanted.clone();

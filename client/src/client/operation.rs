@@ -2,6 +2,7 @@
 //! [`Options::admin_token`](crate::Options::admin_token); those of broker groups only while access control is enforced.
 
 use hyper::{Method, StatusCode};
+use tokio::time::Instant;
 
 use super::{CallResult, Client};
 use crate::call::{Floor, Request};
@@ -98,7 +99,7 @@ impl Client {
         if quorum {
             request.query.push("quorum".to_owned());
         }
-        let Some(endpoint) = self.shared.replicas.lock().next(&[]) else {
+        let Some(endpoint) = self.shared.replicas.lock().next(Instant::now(), &[]) else {
             return Err(CallError::Failed(Cause::Unreachable("no replica is known".to_owned())));
         };
         let answer = self.shared.attempt_once(&request, endpoint).await;

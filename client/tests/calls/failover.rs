@@ -161,12 +161,14 @@ async fn a_removed_replica_is_dropped_and_the_one_it_names_is_asked() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_that_only_writes_does_not_return_to_a_hung_replica() {
+async fn a_client_that_only_writes_leaves_a_hung_replica_and_a_failing_proxy() {
     let fake = FakeCluster::new(3);
     fake.set_mode(0, Mode::Hung);
     let client = fake.client(Options::default());
     client.put_kv("n", "k", "v", None).await.expect_err("it must not be repeated");
     sleep(Duration::from_secs(60)).await;
+    fake.script(1, vec![Scripted::status(502); 2]);
+    client.put_kv("n", "k", "v", None).await.expect_err("the proxy may have passed it on");
     client.put_kv("n", "k", "v", None).await.expect("another replica is asked");
 }
 
