@@ -218,7 +218,8 @@ fn overruled(command: &Command, matches: &ArgMatches) -> BTreeSet<String> {
     let pairs = command.get_arguments().flat_map(|a| {
         command.get_arg_conflicts_with(a).into_iter().flat_map(move |b| [(a, b), (b, a)])
     });
-    let losers = pairs.filter(|(winner, loser)| source(winner) > source(loser));
+    let wins = Vec::from_iter(pairs.filter(|(winner, loser)| source(winner) > source(loser)));
+    let losers = wins.iter().filter(|(winner, _)| wins.iter().all(|(_, loser)| loser != winner));
     losers.filter_map(|(_, loser)| Some(loser.get_long()?.to_owned())).collect()
 }
 
