@@ -15,7 +15,7 @@ use signpost_client::types::Route;
 use signpost_client::{Client as Names, ReadMode};
 use signpost_remoting::body::heartbeat::{SUBSCRIBE_ALL, TAG};
 use signpost_remoting::broker::OffsetResponseHeader;
-use signpost_remoting::message::{StoredMessage, TOOLS_GROUP, properties};
+use signpost_remoting::message::{QUEUES_MAX, StoredMessage, TOOLS_GROUP, properties};
 use signpost_remoting::pull::{PullHeader, PullResponse, sys_flag};
 use signpost_remoting::response::{
     PULL_NOT_FOUND, PULL_OFFSET_MOVED, PULL_RETRY_IMMEDIATELY, SUCCESS,
@@ -54,18 +54,16 @@ pub(super) struct Queue {
 pub(super) fn readable(topic: &str, route: &Route) -> Vec<Queue> {
     let mut queues = Vec::new();
     for data in route.queue_datas.iter().filter(|data| data.perm & perm::READ != 0) {
-        let address = route.master_of(&data.broker_name);
-        queues.extend((0..data.read_queue_nums).map(|id| Queue {
+        queues.extend((0..data.read_queue_nums.min(QUEUES_MAX)).map(|id| Queue {
             topic: topic.to_owned(),
             broker: data.broker_name.clone(),
-            address: address.map(str::to_owned),
+            address: route.master_of(&data.broker_name).map(str::to_owned),
             id,
         }));
     }
     queues
 }
 
-/// A place in a queue.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Place {
     First,

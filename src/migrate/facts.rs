@@ -40,7 +40,6 @@ pub(super) fn of_brokers(info: &ClusterInfo) -> Facts {
     facts
 }
 
-/// The values of a KV namespace.
 pub(super) fn of_kv(namespace: &str, values: BTreeMap<String, String>) -> Facts {
     let fact = |(key, value)| ((namespace.to_owned(), format!("key {key}")), value);
     values.into_iter().map(fact).collect()

@@ -220,17 +220,13 @@ mod tests {
     }
 
     #[test]
-    fn percentiles_are_those_of_the_values_and_never_above_the_longest() {
+    fn percentiles_are_those_of_successful_sends_and_never_above_the_longest() {
         let mut tally = Tally::new("t");
         (1..=10).for_each(|seconds| tally.count(&sent(1), Duration::from_secs(seconds)));
         tally.finish(None, Duration::ZERO);
         let LatencyMs { p50, p99, max } = tally.latency_ms;
         assert!(matches!(p50, Some(5_000.0..5_050.0)), "{p50:?}");
         assert_eq!([p99, max], [Some(10_000.0); 2]);
-    }
-
-    #[test]
-    fn nothing_sent_has_no_latency() {
         let report = report(1, &[failed()]);
         assert!(!report.to_string().contains("latency"));
         assert!(serde_json::to_value(&report).expect("JSON")["latencyMs"]["p50"].is_null());

@@ -77,8 +77,7 @@ async fn masters_are_killed_stopped_and_frozen_under_load_and_nothing_is_lost() 
     // Each message is sent once, to the master that the route names.
     let sender = async || loop {
         let route = names.route(TOPIC, ReadMode::Local).await.ok().and_then(|answer| answer.value);
-        let to =
-            route.and_then(|route| route.broker_datas.first()?.broker_addrs.get(&0)?.parse().ok());
+        let to = route.and_then(|route| route.broker_datas.first()?.master()?.parse().ok());
         let body = next.replace(next.get() + 1).to_string();
         match to {
             Some(to) if done(&client, to, send(TOPIC, "", body.clone())).await.is_ok() => {
