@@ -25,7 +25,7 @@ use crate::refused::Refused;
 use crate::schedule::DeliveryProgress;
 use crate::service::Service;
 use crate::store::Piece;
-use crate::topics::TopicListing;
+use crate::topic_listing::TopicListing;
 
 /// The pause between two copies of the offsets. Large tables are asked for less often.
 const COPY_EVERY: Duration = Duration::from_secs(1);

@@ -18,7 +18,8 @@ use crate::names;
 use crate::refused::{Answer, Refused, done};
 use crate::service::Service;
 use crate::topic_changes::{LogPosition, TopicChanges};
-use crate::topics::{self, ListedTopic, Topic, TopicListing};
+use crate::topic_listing::{ListedTopic, TopicListing};
+use crate::topics::{self, Topic};
 
 /// The name cluster calls all brokers of a topic before it lists a failed deletion as pending. This is ample time for that.
 const LISTED_WITHIN: Duration = Duration::from_secs(10);
