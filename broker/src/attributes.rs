@@ -89,7 +89,7 @@ pub(crate) fn changed(
             Some(value) if served.contains(&value) => {
                 after.insert(name.to_owned(), value.to_owned());
             }
-            Some(value) => return Err(wrong_value(name, value, served, missing.contains(&value))),
+            Some(value) => return Err(wrong_value(name, value, served, missing)),
             None if is_new => {
                 let text = "only add attribute is supported while creating topic. key: ";
                 return refused(format!("{text}{name}"));
@@ -103,13 +103,16 @@ pub(crate) fn changed(
     Ok(after)
 }
 
-fn wrong_value(name: &str, value: &str, served: &[&str], rocketmq_has_it: bool) -> Refused {
+fn wrong_value(name: &str, value: &str, served: &[&str], missing: &[&str]) -> Refused {
+    let rocketmq_has_it = missing.contains(&value) || name == "reserve.time";
     if rocketmq_has_it && value == "TRANSACTION" {
         return not_served::TRANSACTIONS.refused(response::INVALID_PARAMETER);
     }
     let served = served.join(", ");
     let text = match rocketmq_has_it {
-        true => format!("Signpost's own broker does not have {name}={value}: it takes {served}"),
+        true => {
+            format!("Signpost's own broker does not have {name}={value:.64}: it takes {served}")
+        }
         false => format!("{name} must be one of {served}, got {value:.64}"),
     };
     Refused::new(response::INVALID_PARAMETER, text)
@@ -146,7 +149,7 @@ mod tests {
             (true, "+message.type=MIXED", "does not have message.type=MIXED"),
             (true, "+cleanup.policy=COMPACTION", "does not have cleanup.policy=COMPACTION"),
             (true, "+queue.type=BatchCQ", "does not have queue.type=BatchCQ"),
-            (true, "+reserve.time=60", "reserve.time must be one of -1"),
+            (true, "+reserve.time=60", "does not have reserve.time=60"),
             (true, "message.type=FIFO", "format is wrong"),
             (true, "+message.type", "format is wrong"),
             (true, "+message.type=FIFO,+message.type=DELAY", "duplication"),

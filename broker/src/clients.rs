@@ -162,12 +162,12 @@ impl<C: Clone> Clients<C> {
         self.producers.get(group).map(shown)
     }
 
-    /// All producers, by group.
-    pub(crate) fn all_producers(&self) -> BTreeMap<String, Vec<ProducerInfo>> {
+    /// All producers, by group. `began_ms` is the wall-clock time at which the broker's own clock began.
+    pub(crate) fn all_producers(&self, began_ms: i64) -> BTreeMap<String, Vec<ProducerInfo>> {
         let info = |GroupClient { shown, seen_ms, .. }: &GroupClient<C>| ProducerInfo {
             client_id: shown.client_id.clone(),
             language: shown.language.clone(),
-            last_update_timestamp: *seen_ms,
+            last_update_timestamp: began_ms + seen_ms,
             remote_ip: shown.client_addr.clone(),
             version: shown.version,
         };

@@ -35,7 +35,7 @@ const LOOKUPS_MAX: usize = 1024;
 pub(crate) const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
 /// The epoch of a broker without a registration.
 const NOT_REGISTERED: u64 = 0;
-/// This equals no epoch, so a broker with this value has not caught up.
+/// No epoch has this value. It means that the broker has not caught up.
 const NEVER: u64 = u64::MAX;
 
 /// The changes of topics that this broker has to make. This value holds the catch-up lock, so no other task fetches the
@@ -54,9 +54,9 @@ pub(crate) struct PendingTopicChanges<'a> {
 /// What the name cluster says of a topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum RouteAnswer {
-    /// This broker has the topic, with these queues.
+    /// The route gives this broker these queues.
     OnThisBroker(Topic),
-    /// This broker does not have it.
+    /// No route lists this broker.
     NotOnThisBroker,
     /// There was no answer.
     Unknown,

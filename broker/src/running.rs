@@ -175,7 +175,7 @@ async fn upkeep(service: Arc<Service>, stop: CancellationToken) {
             tracing::info!(peer = %connection.peer(), "no heartbeat for two minutes: closing");
             connection.close();
         }
-        membership::notify(changed);
+        membership::notify(&service, changed);
         service.clean().await;
         if service.replication.is_some()
             && let Err(error) = service.store.keep_confirmed().await

@@ -81,7 +81,7 @@ impl Service {
 
     /// GET_ALL_PRODUCER_INFO (328).
     pub(super) fn all_producers(&self) -> Answer {
-        let data = self.clients.lock().all_producers();
+        let data = self.clients.lock().all_producers(crate::clock::wall_ms() - self.clock.now_ms());
         Ok(done().with_body(AllProducers { data }.to_json()))
     }
 

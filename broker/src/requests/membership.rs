@@ -34,15 +34,15 @@ impl Service {
             let text = format!("a heartbeat may have {limit} bytes, this one has {bytes}");
             return Err(Refused::system(text));
         }
-        let beat = Heartbeat::from_json(&request.body)?;
+        let mut beat = Heartbeat::from_json(&request.body)?;
         check_client_id(&beat.client_id)?;
-        beat.producer_data_set.iter().try_for_each(|data| names::check_group(&data.group_name))?;
-        for data in &beat.consumer_data_set {
-            let group = self.groups.ensure(&data.group_name).await?;
-            let queues = u32::try_from(group.retry_queue_nums).unwrap_or_default();
-            let topic = format!("{RETRY_PREFIX}{}", data.group_name);
-            if !self.name_cluster.listed_deletions.has(&topic) {
-                self.ensure_topic(&topic, queues).await?;
+        // A refused group must not end the client's membership in its other groups.
+        let mut answer = Ok(done());
+        let mut accept = |result: Result<(), _>| result.map_err(|why| answer = Err(why)).is_ok();
+        beat.producer_data_set.retain(|data| accept(names::check_group(&data.group_name)));
+        for data in std::mem::take(&mut beat.consumer_data_set) {
+            if accept(self.prepare_group(&data.group_name).await) {
+                beat.consumer_data_set.push(data);
             }
         }
         let shown = ClientConnection {
@@ -54,8 +54,17 @@ impl Service {
         let number = connection.id();
         let member = GroupClient { shown, seen_ms: self.clock.now_ms(), connection };
         let changed = self.clients.lock().heartbeat(number, &member, beat);
-        notify(changed);
-        Ok(done())
+        notify(&self, changed);
+        answer
+    }
+
+    async fn prepare_group(&self, name: &str) -> Result<(), Refused> {
+        let queues = self.groups.ensure(name).await?.retry_queue_nums;
+        let topic = format!("{RETRY_PREFIX}{name}");
+        if !self.name_cluster.listed_deletions.has(&topic) {
+            self.ensure_topic(&topic, queues.try_into().unwrap_or_default()).await?;
+        }
+        Ok(())
     }
 
     /// UNREGISTER_CLIENT (35).
@@ -68,7 +77,7 @@ impl Service {
         let (producer, consumer) =
             (header.producer_group.as_deref(), header.consumer_group.as_deref());
         let changed = self.clients.lock().unregister(connection.id(), producer, consumer);
-        notify(changed);
+        notify(self, changed);
         Ok(done())
     }
 
@@ -157,8 +166,11 @@ pub(super) fn check_expression(subscription: &Subscription) -> Result<(), Refuse
 
 /// Notifies the members of changed groups (40), so that they distribute the queues anew at once. A member that cannot be
 /// notified finds out by itself within 20 s.
-pub(crate) fn notify(changed: Changed<Connection>) {
+pub(crate) fn notify(service: &Service, changed: Changed<Connection>) {
     for (group, members) in changed {
+        if service.groups.get(&group).is_some_and(|of| !of.notify_consumer_ids_changed_enable) {
+            continue;
+        }
         let header = ConsumerGroupHeader { consumer_group: group, topic: None };
         let push = RemotingCommand::request(request::NOTIFY_CONSUMER_IDS_CHANGED)
             .with_ext(header.to_ext());

@@ -124,7 +124,7 @@ impl Handler for Requests {
     fn closed(&self, connection: &Connection, reason: &CloseReason) {
         tracing::debug!(peer = %connection.peer(), %reason, "client gone");
         let changed = self.0.clients.lock().closed(connection.id());
-        membership::notify(changed);
+        membership::notify(&self.0, changed);
     }
 }
 

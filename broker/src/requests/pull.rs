@@ -57,10 +57,13 @@ impl Service {
     ) -> Answer {
         let header = PullHeader::from_ext(&request.ext)?;
         let mut pull = self.check_pull(&header).await?;
+        if let Some(batch) = self.take_reset(&mut pull) {
+            return Ok(answer(&pull, batch));
+        }
         let mut batch = self.read(&mut pull).await?;
         let commits = header.has(sys_flag::COMMIT_OFFSET) && header.has(sys_flag::SUSPEND);
         // A negative offset means that the consumer knows none. It must not replace the group's progress.
-        if commits && !pull.is_reset && header.commit_offset >= 0 {
+        if commits && header.commit_offset >= 0 {
             self.offsets.commit(&pull.group, &pull.topic, pull.queue_id, header.commit_offset)?;
         }
         if let Some(hold) = pull.hold.filter(|_| batch.status == Status::NoneYet) {
@@ -151,6 +154,12 @@ impl Service {
             let mut arrived = std::pin::pin!(held.notified());
             arrived.as_mut().enable();
             let mut confirmations = self.reader.confirmations();
+            // The consumer may have given this pull up, so only its next pull is told of a reset.
+            if self.is_reset_pending(pull) && !self.is_slave() {
+                let bounds = self.reader.bounds(&pull.topic, pull.queue_id);
+                pull.next_server = MASTER_ID;
+                return Ok(Batch::empty(bounds, pull.from, Status::NoneYet));
+            }
             let mut batch = self.read(pull).await?;
             match batch.status {
                 Status::NoneYet => {}
@@ -176,27 +185,27 @@ impl Service {
         }
     }
 
-    async fn read(self: &Arc<Self>, pull: &mut Pull) -> Result<Batch, Refused> {
-        let reset = if self.is_slave() {
-            // A slave would tell of a reset again after each copy of the master's offsets.
-            // The master ignores the consumer's offsets until it has told of a reset itself, so the consumer goes back.
-            if self.offsets.reset_of(&pull.group, &pull.topic, pull.queue_id).is_some() {
-                pull.wished_slave = 0;
-            }
-            None
-        } else {
-            self.offsets.take_reset(&pull.group, &pull.topic, pull.queue_id)
-        };
+    /// The answer that tells the consumer of a reset. A slave gives none, because it would repeat it after each copy of
+    /// the master's offsets.
+    fn take_reset(&self, pull: &mut Pull) -> Option<Batch> {
+        let offsets = (!self.is_slave()).then_some(&self.offsets)?;
+        let to = offsets.take_reset(&pull.group, &pull.topic, pull.queue_id)?;
         // A reset pauses a 4.9 consumer for up to half a minute. So it is not told if its pull shows that nothing changes.
-        if let Some(next_offset) = reset.filter(|to| *to != pull.from || !pull.has_finished) {
-            (pull.is_reset, pull.next_server) = (true, MASTER_ID);
-            let bounds = self.reader.bounds(&pull.topic, pull.queue_id);
-            return Ok(Batch::empty(bounds, next_offset, Status::TooSmall));
-        }
+        pull.is_reset = to != pull.from || !pull.has_finished;
+        let bounds = self.reader.bounds(&pull.topic, pull.queue_id);
+        pull.is_reset.then(|| Batch::empty(bounds, to, Status::TooSmall))
+    }
+
+    fn is_reset_pending(&self, pull: &Pull) -> bool {
+        self.offsets.reset_of(&pull.group, &pull.topic, pull.queue_id).is_some()
+    }
+
+    async fn read(self: &Arc<Self>, pull: &mut Pull) -> Result<Batch, Refused> {
         let (topic, queue_id, from) = (pull.topic.clone(), pull.queue_id, pull.from);
         let (limits, subscription) = (pull.limits, pull.subscription.clone());
         let wanted = move |hash| subscription.may_want(hash);
-        let wished_slave = pull.wished_slave;
+        // The master ignores the consumer's offsets until it has told of a reset, so the consumer must ask it next.
+        let wished_slave = if self.is_reset_pending(pull) { 0 } else { pull.wished_slave };
         let read = self.blocking(move |service| {
             let began = std::time::Instant::now();
             let batch = service.reader.read(&topic, queue_id, from, limits, &wanted);

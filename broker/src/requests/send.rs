@@ -80,7 +80,7 @@ impl Service {
             self.catch_up().await?;
         }
         self.wait_for_deletion(&send.header.topic).await?;
-        // The name cluster must see that the topic is gone before a send creates it again.
+        // A send may recreate the topic only after the name cluster confirms its deletion.
         if self.config.auto_create_topics {
             self.wait_until_deletion_is_confirmed(&send.header.topic).await?;
         }
@@ -126,7 +126,8 @@ impl Service {
             let present = table.topics.get(&header.topic);
             match (answer, present) {
                 (RouteAnswer::OnThisBroker(topic), None) if is_answer_fresh && known.is_none() => {
-                    Ok(Some(topic))
+                    // A read-only route is not saved, because a drain may be its cause.
+                    check_writable(&header.topic, &topic).map(|()| Some(topic))
                 }
                 (RouteAnswer::OnThisBroker(topic), Some(present)) => {
                     // The local order flag and write permission are kept. A route has no order flag, and it lacks

@@ -13,6 +13,8 @@ use crate::durable::if_found;
 
 /// Messages that one search by key looks at, at most.
 const SEARCH_MESSAGES: usize = 10_000;
+/// One search returns at most this many bytes, so that the answer fits into a frame of 16 MiB.
+const SEARCH_BYTES: usize = 15 << 20;
 
 impl Reader {
     /// The record at a physical offset; none where no message begins, or its topic was deleted.
@@ -60,9 +62,9 @@ impl Reader {
         begin_ms: i64,
         end_ms: i64,
     ) -> Result<Vec<Bytes>, StoreError> {
-        let (mut found, what) = (Vec::new(), "search by key");
+        let (mut found, mut bytes, what) = (Vec::new(), 0, "search by key");
         for physical_offset in self.candidates(topic, key, (begin_ms, end_ms)).context(what)? {
-            if found.len() == max {
+            if found.len() == max || bytes > SEARCH_BYTES {
                 break;
             }
             let Some(message) = self.present(physical_offset).context(what)? else { continue };
@@ -72,7 +74,8 @@ impl Reader {
                 && (begin_ms..=end_ms).contains(&message.store_timestamp_ms)
                 && index::keys(unique, keys).any(|one| one == key)
             {
-                found.extend(encoded(&message));
+                bytes += message.encoded_bytes();
+                found.extend(encoded(&message).filter(|_| bytes <= SEARCH_BYTES));
             }
         }
         Ok(found)

@@ -1,4 +1,4 @@
-//! The thread that writes the log. It collects the waiting appends, up to about `BATCH_BYTES`, and writes them and one
+//! The thread that writes the log. It collects the waiting appends, up to about `BATCH_BYTES`, and stores them and a
 //! commit mark with one write. It syncs once, and only then acknowledges them all. So the longer a sync takes, the more
 //! appends share the next one. With asynchronous flush it acknowledges them without the sync.
 
@@ -31,9 +31,9 @@ pub(super) enum WriterCommand {
 /// The role of this broker, which decides who may append to the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum WriterRole {
-    /// This broker is in no group, and appends itself.
+    /// This broker is in no group, and takes appends.
     Standalone,
-    /// This broker is the master of its group, and appends itself.
+    /// This broker is the master of its group, and takes appends.
     Master,
     /// This broker only copies its master's log, or waits until the group has a master.
     Slave,
@@ -117,7 +117,7 @@ impl Writer {
         {
             tracing::warn!(%error, "cannot mark the end of the commit log; nothing is lost");
         }
-        // With asynchronous flush there may be something to sync. An error is already in the log and in `failure`.
+        // With asynchronous flush there may be something to sync. `sync` itself logs an error and sets `failure`.
         let _ = self.log.sync();
     }
 
@@ -329,7 +329,7 @@ impl Writer {
 }
 
 fn refuse(append: AppendRequest, error: StoreError) {
-    // The room is freed first, so that the sender's next append finds it. Its connection may also have closed.
+    // The pending bytes are freed first, so that the next append fits. The sender may be gone.
     drop(append.pending);
     let _ = append.reply.send(Err(error));
 }

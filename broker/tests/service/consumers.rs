@@ -16,7 +16,7 @@ async fn ids(consumer: &Peer) -> Vec<String> {
 
 #[tokio::test]
 async fn members_are_told_when_others_come_leave_and_break_off() {
-    let stage = Stage::start(&[]).await;
+    let stage = Stage::start(&["--groups-max=1"]).await;
     let one = stage.client("c1");
     let nobody = one.call(38, &[("consumerGroup", "g")]).await;
     assert_eq!(nobody.code, 1);
@@ -43,6 +43,12 @@ async fn members_are_told_when_others_come_leave_and_break_off() {
     drop(three);
     one.until_pushed(6).await;
     assert_eq!(ids(&one).await, ["c1"]);
+    let quiet = r#"{"groupName":"g","notifyConsumerIdsChangedEnable":false}"#;
+    assert_eq!(one.post(200, quiet).await.code, 0);
+    let beat = r#"{"clientID":"c2","consumerDataSet":[{"groupName":"h"},{"groupName":"g"}]}"#;
+    assert_ne!(two.post(34, beat).await.code, 0, "there is no room for h");
+    assert_eq!(ids(&one).await, ["c1", "c2"], "its other group is joined");
+    assert_eq!(one.pushed(), 6, "the group wants no notices");
     // The group's retry topic has been made, and the name cluster knows it.
     let retry =
         |asked: &Asked| asked.patches.iter().any(|patch| patch.topics.contains_key("%RETRY%g"));

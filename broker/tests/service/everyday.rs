@@ -3,6 +3,7 @@
 use signpost_remoting::pull::sys_flag;
 use signpost_remoting::response;
 use signpost_testkit::assert_contains;
+use signpost_testkit::wait::PATIENCE;
 
 use crate::support::{Stage, text, topic_fields};
 
@@ -28,11 +29,14 @@ async fn a_group_goes_on_from_where_it_is_set_whether_it_is_there_or_not() {
     assert_eq!(consumer.commit("T", "1", "3").await, 0);
     assert_eq!(consumer.progress("T", "1").await, "3", "now it is taken again");
 
-    // A pull that waits is answered at once.
-    let mut held = std::pin::pin!(consumer.pull_held("T", 1, 3, 20_000));
-    assert!(futures_util::poll!(held.as_mut()).is_pending());
-    assert_eq!(reset(&[]).await.code, 0);
-    let moved = tokio::time::timeout(std::time::Duration::from_secs(10), held).await.unwrap();
+    // A held pull ends at once. Its consumer may have given it up, so only the next pull is told.
+    let while_held = async {
+        consumer.until_one_pull_is_held().await;
+        assert_eq!(reset(&[]).await.code, 0);
+    };
+    let held = tokio::time::timeout(PATIENCE, consumer.pull_held("T", 1, 3, 60_000));
+    assert_eq!(tokio::join!(held, while_held).0.unwrap().code, response::PULL_NOT_FOUND);
+    let moved = consumer.pull("T", 1, 3).await;
     assert_eq!((moved.code, moved.next), (response::PULL_OFFSET_MOVED, 0), "{moved:?}");
 
     // To the end, and not ahead without force.
@@ -110,8 +114,10 @@ async fn dashboards_see_what_passes_who_is_there_and_what_the_broker_was_told() 
     assert_contains(&all, &[r#""consumeStatsList":[{"g":[{"consumeTps":"#, r#""totalDiff":1,"#]);
     let beat = r#"{"clientID":"p1","producerDataSet":[{"groupName":"p"}]}"#;
     assert_eq!(producer.post(34, beat).await.code, 0);
-    let producers = consumer.show(328, &[]).await;
-    assert!(producers.starts_with(r#"{"data":{"p":[{"clientId":"p1","#), "{producers}");
+    let shown: serde_json::Value = consumer.show(328, &[]).await.parse().unwrap();
+    assert_eq!(shown["data"]["p"][0]["clientId"], "p1");
+    let seen_ms = shown["data"]["p"][0]["lastUpdateTimestamp"].as_i64().unwrap();
+    assert!(seen_ms.abs_diff(first.store_timestamp_ms) < 60_000, "{shown}");
     let told = consumer.show(26, &[]).await;
     assert!(told.contains("\nbrokerName=broker-a\n") && told.contains("\nmessageDelayLevel=1s 5s"));
     let system = consumer.show(305, &[]).await;

@@ -73,7 +73,7 @@ async fn a_pull_too_many_is_told_to_come_back_soon() {
     // So it is when the connection of the one that waits ends.
     let other = stage.member("g", "c2", &["T"]).await;
     let refused = async {
-        while !consumer.show(28, &[]).await.contains(r#""heldPulls":"1""#) {}
+        consumer.until_one_pull_is_held().await;
         consumer.pull_held("T", 0, 2, 10).await.code
     };
     tokio::select! {

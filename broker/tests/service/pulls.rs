@@ -96,7 +96,7 @@ async fn tags_are_filtered_here_by_their_hash() {
     // Held, it passes over what it does not want.
     let mut held = std::pin::pin!(consumer.pull_held("T", 0, 5, 20_000));
     let others = async {
-        while !consumer.show(28, &[]).await.contains(r#""heldPulls":"1""#) {}
+        consumer.until_one_pull_is_held().await;
         store("C", "c3").await;
         store("B", "b2").await;
     };
@@ -163,7 +163,7 @@ async fn a_pull_may_carry_the_group_s_progress() {
 
 #[tokio::test]
 async fn messages_are_found_by_key_by_id_and_by_time() {
-    let stage = Stage::start(&[]).await;
+    let stage = Stage::start(&["--message-size-max=4MiB", "--segment-size=8MiB"]).await;
     let keys = |number| format!("UNIQ_KEY\u{1}U{number}\u{2}KEYS\u{1}k{number} all\u{2}");
     let inner = [0, 1, 2, 3, 4].map(|number| (format!("body {number}"), keys(number)));
     let batch = command(320, &header("T", 0), batch_of(&inner));
@@ -189,6 +189,11 @@ async fn messages_are_found_by_key_by_id_and_by_time() {
     assert_eq!(decode(by_key("U2", "32").await.body), [all[2].clone()]);
     assert_eq!(decode(by_key("all", "2").await.body).len(), 2);
     assert_eq!(by_key("none", "32").await.code, 22);
+    let large = command(320, &header("T", 1), batch_of(&[("x".repeat(3_500_000), keys(9))]));
+    for _ in 0..5 {
+        assert_eq!(consumer.ask(large.clone()).await.code, 0);
+    }
+    assert_eq!(decode(by_key("k9", "32").await.body).len(), 4, "what fits into a frame");
 
     let id = all[4].physical_offset.to_string();
     assert_eq!(decode(consumer.call(33, &[("offset", &id)]).await.body), [all[4].clone()]);

@@ -128,6 +128,10 @@ async fn a_route_that_is_read_only_does_not_take_the_write_permission_for_good()
     stage.names.until("registered", |asked| !asked.registrations.is_empty()).await;
     stage.names.set_route("T", &route(8).replace(r#""perm":6"#, r#""perm":4"#));
     stage.producer().store("T", 7, &["x"]).await;
+    for (perm, code) in [(r#""perm":4"#, response::NO_PERMISSION), (r#""perm":6"#, 0)] {
+        stage.names.set_route("New", &route(8).replace(r#""perm":6"#, perm));
+        assert_eq!(stage.producer().send("New", 7, "x").await.code, code);
+    }
 }
 
 /// While the name cluster has not heard of an operator's change, it answers with the topic as it was.

@@ -258,6 +258,10 @@ impl Peer {
         assert!(self.pushes.lock().iter().all(|group| *group == self.group));
     }
 
+    pub async fn until_one_pull_is_held(&self) {
+        soon("it is held", async || self.show(28, &[]).await.contains(r#""heldPulls":"1""#)).await;
+    }
+
     pub fn pushed(&self) -> usize {
         self.pushes.lock().len()
     }
