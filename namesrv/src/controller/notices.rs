@@ -173,6 +173,8 @@ impl RoleNotice {
         let Some(socket) = socket_of(address).map(|socket| socket.to_string()) else { return };
         match self.client.invoke(&socket, self.request.clone(), ROLE_WITHIN).await {
             Ok(answer) if answer.code == response::SUCCESS => {}
+            // An embedded broker learns its role over HTTP.
+            Ok(answer) if answer.code == response::REQUEST_CODE_NOT_SUPPORTED => {}
             Ok(RemotingCommand { code, remark, .. }) => tracing::warn!(
                 broker = address,
                 code,

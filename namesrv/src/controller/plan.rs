@@ -32,17 +32,23 @@ pub(super) fn next_change(
     Some(GroupChange::Join { id: unknown.beat.id, address: unknown.beat.address.clone() })
 }
 
-/// A living broker that is not a member, and may become one.
+/// A living broker that may become a member, or a member of an out-of-date group that is alive only at another address.
 fn unknown_broker<'e>(group: &Group, evidence: &'e GroupEvidence) -> Option<&'e Heard> {
-    let is_unknown = |id| !group.members.contains_key(&id) && may_join(group, evidence, id);
-    evidence.heard.iter().find(|of| of.is_alive() && is_unknown(of.beat.id))
+    evidence.heard.iter().filter(|of| of.is_alive()).find(|Heard { beat, .. }| {
+        // A stale process with the same id must not hide the member's later log.
+        let replaces = |old: &Heard| !old.is_alive() && old.beat.progress <= beat.progress;
+        match group.members.contains_key(&beat.id) {
+            true => group.is_out_of_date() && evidence.of(group, beat.id).is_none_or(replaces),
+            false => may_join(group, evidence, beat.id),
+        }
+    })
 }
 
 /// A stock broker that starts does not report its log, and cuts it to fit any master. So it may not join a foreign group.
 /// Ours report their logs, and refuse such a cut themselves.
 pub(super) fn may_join(group: &Group, evidence: &GroupEvidence, id: u64) -> bool {
-    !group.is_foreign(id)
-        || evidence.heard.iter().any(|of| of.beat.id == id && of.beat.progress.is_some())
+    let reports_log = |of: &Heard| of.is_running() && of.beat.progress.is_some();
+    !group.is_foreign(id) || evidence.heard.iter().any(|of| of.beat.id == id && reports_log(of))
 }
 
 /// Whether this broker at the awaited address may lack the master's store, as when a volume is not mounted. It got its

@@ -41,6 +41,10 @@ fn closed(id: u64, seconds_ago: u32) -> Heard {
     Heard { open_for: None, ..heard(id, seconds_ago) }
 }
 
+fn elsewhere(heard: Heard) -> Heard {
+    Heard { beat: Beat { address: "b:1".into(), ..heard.beat }, ..heard }
+}
+
 /// Member 1 is the master in epoch 1, and members 1 to 3 of four are in sync.
 fn group() -> Group {
     let claims = (1..=4).map(|id| GroupChange::ClaimId { id, check_code: format!("a:{id};0") });
@@ -160,9 +164,14 @@ fn a_group_whose_brokers_know_a_later_epoch_elects_nobody_by_what_it_knew() {
     let with = |fourth| election(&awaiting, vec![heard(1, 0), heard(2, 0), heard(3, 0), fourth]);
     assert_eq!((with(closed(4, 0)), with(reporting(4, 1, Some(101)))), (None, None));
     assert_eq!(with(heard(4, 0)), Some((2, ElectionCause::First)));
-    let five = judged(&awaiting, (1..=5).map(|id| heard(id, 0)).collect(), 60, None);
-    let change = next_change(&awaiting, &five, 7, None);
-    assert_eq!(change, Some(GroupChange::Join { id: 5, address: "a:5".into() }));
+    let stale_copy = vec![closed(4, 30), elsewhere(reporting(4, 1, Some(99)))];
+    assert_eq!(next_change(&awaiting, &judged(&awaiting, stale_copy, 60, None), 7, None), None);
+    // One broker has moved since the backup, and one is new.
+    for id in [4, 5] {
+        let all = (1..id).map(|id| heard(id, 0)).chain([elsewhere(heard(id, 0))]);
+        let change = next_change(&awaiting, &judged(&awaiting, all.collect(), 60, None), 7, None);
+        assert_eq!(change, Some(GroupChange::Join { id, address: "b:1".into() }));
+    }
 }
 
 #[test]
@@ -180,7 +189,8 @@ fn a_broker_at_the_awaited_address_is_not_elected_without_the_messages() {
         let elected = election(&group, vec![with(1, own), with(2, slave)]);
         assert_eq!(elected.is_some(), is_elected, "{master_epoch}, {own:?}, {slave:?}");
     }
-    assert_eq!(election(&group(), vec![heard(1, 0), with(5, None)]), None, "5 does not join");
+    let reports = vec![heard(1, 0), with(5, None), elsewhere(closed(5, 30))];
+    assert_eq!(election(&group(), reports), None, "5 does not join");
 }
 
 #[test]
