@@ -121,11 +121,11 @@ fn of_queues(
     let last_change = || {
         newest_first(tables).find(|event| match event.broker() {
             Some(of) => of == broker && (event.names(topic) || event.is_cut()),
-            None => event.names(topic),
+            None => event.summary.may_put_on(broker) && event.names(topic),
         })
     };
     let QueueConfig { read_queues, write_queues, perm, .. } = *queues;
-    if tables.broker(broker).is_some_and(|row| !row.addresses.contains_key(&0)) {
+    if !tables.has_master(broker) {
         let left = newest_first(tables).find(|event| {
             let is_removal = matches!(event.summary.action, Action::Expired | Action::Unregistered);
             let is_election = event.summary.action == Action::MasterElected;
@@ -167,7 +167,8 @@ fn of_queues(
 fn of_former_brokers(tables: &RouteTables, topic: &str) -> Vec<Finding> {
     let (mut findings, mut explained) = (Vec::new(), BTreeSet::new());
     for event in newest_first(tables) {
-        let is_named = event.names(topic) || tables.removed_at(topic) == Some(event.index);
+        let is_removal = tables.removed_at(topic) == Some(event.index);
+        let is_named = is_removal || event.names(topic);
         if is_named && event.summary.action == Action::TopicDeleted {
             if tables.topic(topic).is_none() && findings.is_empty() {
                 findings.push(finding("deleted", None, "it was deleted".into(), Some(event)));
@@ -178,7 +179,7 @@ fn of_former_brokers(tables: &RouteTables, topic: &str) -> Vec<Finding> {
         let Some(broker) = event.broker().filter(is_former) else { continue };
         // An event that does not name all its topics may be the cause. Then no older one can be called that.
         let is_latest = (is_named || event.is_cut()) && explained.insert(broker);
-        if !(is_latest && is_named) {
+        if !(is_removal || is_latest && is_named) {
             continue;
         }
         let (cause, what) = match event.summary.action {
@@ -187,7 +188,7 @@ fn of_former_brokers(tables: &RouteTables, topic: &str) -> Vec<Finding> {
             Action::MasterElected => ("broker-unregistered", "had it, and its master was replaced"),
             _ => ("broker-dropped-it", "had it, and has registered without it"),
         };
-        let is_back = cause != "broker-dropped-it" && tables.broker(broker).is_some();
+        let is_back = cause != "broker-dropped-it" && tables.has_master(broker);
         let may_be_refused = tables.access().mode() == AccessMode::Enforced;
         let since = match event.summary.action {
             _ if is_back => "; it is back, but without this topic",
@@ -203,10 +204,7 @@ fn of_former_brokers(tables: &RouteTables, topic: &str) -> Vec<Finding> {
 
 /// Broker names that are missing in the route although slaves list the topic: only masters bring queues.
 fn of_lone_slaves(tables: &RouteTables, topic: &str) -> Vec<Finding> {
-    let is_missing = |broker: &&str| {
-        tables.queue(topic, broker).is_none()
-            && tables.broker(broker).is_some_and(|row| !row.addresses.contains_key(&0))
-    };
+    let is_missing = |name: &&str| tables.queue(topic, name).is_none() && !tables.has_master(name);
     let listing = tables.registrations().filter(|live| live.content.get(topic).is_some());
     let brokers: BTreeSet<&str> = listing.map(|live| &*live.key.name).filter(is_missing).collect();
     let lone = |broker| {

@@ -39,7 +39,8 @@ impl Filter<'_> {
 /// Whether an event has changed the queues of a topic, or something about one of the brokers that it has now.
 fn concerns(event: &Event, topic: &str, tables: &RouteTables) -> bool {
     let has_topic = |broker| tables.queue(topic, broker).is_some();
-    let is_of_other_topics = event.summary.action == Action::Changed && !event.is_cut();
+    let is_of_other_topics =
+        event.summary.action == Action::Changed && event.topic_count > 0 && !event.is_cut();
     event.names(topic)
         || tables.removed_at(topic) == Some(event.index)
         || (event.broker().is_some_and(has_topic) && !is_of_other_topics)

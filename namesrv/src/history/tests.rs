@@ -47,8 +47,8 @@ impl HistoryScene {
         self.log(RouteCommand::ExpireAt { expire, time_ms: 77 })
     }
 
-    fn put(&mut self, queues: QueueConfig) -> Index {
-        let brokers = [("a".into(), queues)].into();
+    fn put(&mut self, broker: &str, queues: QueueConfig) -> Index {
+        let brokers = [(broker.into(), queues)].into();
         self.ask(RouteCommand::PutTopic { topic: "T".into(), brokers })
     }
 
@@ -112,28 +112,32 @@ fn each_cause_is_named_with_its_change_also_after_a_snapshot() {
         scene.ask(RouteCommand::Register(slave));
         scene.expire("a")
     });
-    check(&["permission-wiped a 3"], false, |scene| {
+    check(&["permission-wiped a 3"], true, |scene| {
         let (cluster, broker_name, writable) = (None, "a".into(), false);
         scene.ask(RouteCommand::SetWritePermission { cluster, broker_name, writable });
-        scene.register("a", 2, &["T", "U"])
+        scene.register("a", 2, &["T", "U"]);
+        scene.register("b", 1, &[]);
+        scene.put("b", queues())
     });
     check(&["drained a 3"], false, |scene| {
         let change = DrainChange::Begin { for_ms: 7_200_000, reason: "disk".into() };
         scene.ask(RouteCommand::ChangeDrain { broker: "a".into(), change })
     });
-    check(&["read-only a 3"], false, |scene| scene.put(QueueConfig { perm: 4, ..queues() }));
-    check(&["write-only a -"], true, |scene| scene.put(QueueConfig { perm: 2, ..queues() }));
+    check(&["read-only a 3"], false, |scene| scene.put("a", QueueConfig { perm: 4, ..queues() }));
+    check(&["write-only a -"], true, |scene| scene.put("a", QueueConfig { perm: 2, ..queues() }));
     check(&["unread-queues a -"], true, |scene| {
-        scene.put(QueueConfig { read_queues: 4, ..queues() })
+        scene.put("a", QueueConfig { read_queues: 4, ..queues() })
     });
 }
 
 #[test]
 fn a_topic_that_only_a_slave_has_is_not_called_unknown() {
     let mut scene = HistoryScene::new();
-    let key = BrokerKey { id: 1, ..master("s") };
-    scene.ask(RouteCommand::Register(Register { key, ..registration("s", 1, &["U"]) }));
-    assert_eq!(scene.causes("U"), ["no-master s -"]);
+    scene.expire("a");
+    let key = BrokerKey { id: 1, ..master("a") };
+    scene.ask(RouteCommand::Register(Register { key, ..registration("a", 1, &["T", "U"]) }));
+    assert_eq!(scene.causes("U"), ["no-master a -"]);
+    assert_eq!(scene.explain("T").findings[0].detail, "a had it, and has expired");
 }
 
 #[test]
@@ -165,6 +169,8 @@ fn nothing_is_claimed_of_what_is_forgotten() {
     scene.expire("b");
     assert_eq!(scene.causes("t1499"), ["broker-expired b 5"]);
     assert_eq!(scene.restored().causes("t1499"), ["forgotten - -"], "not its registration");
+    scene.register("b", 3, &names[..1_499]);
+    assert_eq!(scene.causes("t1499"), ["broker-expired b 5"]);
 }
 
 #[test]
@@ -184,7 +190,7 @@ fn changes_are_filtered_and_paged_and_those_without_effect_are_left_out() {
     scene.ask(put());
     scene.register("a", 2, &["T"]);
     let other_topic = scene.register("a", 3, &["T", "V"]);
-    let changed = scene.put(QueueConfig { read_queues: 8, write_queues: 8, ..queues() });
+    let changed = scene.put("a", QueueConfig { read_queues: 8, write_queues: 8, ..queues() });
     let all = Filter::default();
     assert_eq!(scene.indices(all), [1, 2, b, kv, other_topic, changed]);
     assert_eq!(scene.indices(Filter { kind: Some("kv"), ..all }), [kv]);
@@ -200,4 +206,7 @@ fn changes_are_filtered_and_paged_and_those_without_effect_are_left_out() {
     assert_eq!(page(Some(1), 3), (vec![2, b, kv], kv));
     assert_eq!(page(Some(kv), 3), (vec![other_topic, changed], changed));
     assert_eq!(page(Some(99), 3), (vec![], 99));
+    let moved = Register { address: "elsewhere:1".into(), ..registration("b", 2, &["U"]) };
+    let moved = scene.ask(RouteCommand::Register(moved));
+    assert_eq!(scene.indices(Filter { topic: Some("U"), ..all }), [b, moved]);
 }

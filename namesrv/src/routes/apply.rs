@@ -10,7 +10,7 @@ use std::sync::Arc;
 use signpost_raft::machine::Index;
 
 use super::command::{Caller, Denial, Refusal, RouteCommand, RouteOutcome};
-use super::events::Summary;
+use super::events::{Action, Summary};
 use super::pace::{Pace, at_once};
 use super::planted;
 use super::row::Row;
@@ -47,7 +47,11 @@ impl RouteTables {
         let summary = Summary::of(&command);
         let outcome =
             self.execute(index, planted::command(self, command), caller.as_ref(), pace).await;
-        let summary = summary.and_then(|summary| summary.after(&outcome));
+        // Brokers also register again when only their data version has changed.
+        let summary = summary.and_then(|summary| summary.after(&outcome)).filter(|summary| {
+            let has_moved = || self.broker(&summary.subject).is_some_and(|of| of.modified == index);
+            summary.action != Action::Changed || self.history.touched.1 > 0 || has_moved()
+        });
         self.history.record(index, summary, caller, time_ms);
         outcome
     }

@@ -169,6 +169,12 @@ impl Summary {
         self.detail.starts_with(MASTER)
     }
 
+    /// Whether it may have put a topic on this broker. The detail names only the first brokers.
+    pub(crate) fn may_put_on(&self, broker: &str) -> bool {
+        let is_listed = format!("; {}", self.detail).contains(&format!("; {broker}: "));
+        self.action == Action::TopicPut && (is_listed || self.detail.ends_with(" more brokers"))
+    }
+
     /// The members of the name cluster are these now.
     pub(super) fn of_members(voters: &[NodeId], learners: &[NodeId]) -> Self {
         let detail = match learners {

@@ -11,7 +11,7 @@ use signpost_raft::machine::Index;
 
 use super::command::Caller;
 use super::content::hash_of;
-use super::events::{Action, Summary};
+use super::events::Summary;
 use super::row::Name;
 
 /// How many events are kept.
@@ -62,7 +62,7 @@ pub(crate) struct History {
     /// How many topics `events` name.
     named: usize,
     /// The topics that the present command has changed so far, and their number.
-    touched: (Vec<Name>, usize),
+    pub(super) touched: (Vec<Name>, usize),
     /// The time of events whose log entry has none.
     pub(super) now_ms: Option<u64>,
 }
@@ -118,9 +118,7 @@ impl History {
         time_ms: Option<u64>,
     ) {
         let (topics, topic_count) = std::mem::take(&mut self.touched);
-        // Brokers also register again when only their data version has changed.
-        let is_news = |summary: &Summary| summary.action != Action::Changed || topic_count > 0;
-        if let Some(summary) = summary.filter(is_news) {
+        if let Some(summary) = summary {
             let time_ms = time_ms.or(self.now_ms);
             self.push(Arc::new(Event { index, time_ms, caller, summary, topics, topic_count }));
         }
@@ -142,6 +140,7 @@ impl History {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::routes::Action;
 
     fn record(history: &mut History, index: Index, topics: usize) {
         (0..topics).for_each(|number| history.touch(&format!("T{number}").into()));
