@@ -93,14 +93,22 @@ pub(super) fn delete_topic(Admitted { shared, caller, request, .. }: Admitted<'_
 
 /// Handles REGISTER_TOPIC_IN_NAMESRV (217). It creates a topic on registered brokers.
 pub(super) fn put_topic(Admitted { shared, caller, request, .. }: Admitted<'_>) -> Handled {
-    shared.write(move |_, deadline| async move {
+    shared.write(move |shared, deadline| async move {
         let RegisterTopicHeader { topic } = RegisterTopicHeader::from_ext(&request.ext)?;
         check_length("topic", &topic, TOPIC_BYTES_MAX)?;
         let brokers = queues_of(&request.body)?;
         if brokers.is_empty() {
             return Ok(done());
         }
-        let put = || caller.put_topic(topic.clone(), brokers.clone(), deadline);
+        let put = || async {
+            let (view, mut brokers) =
+                (shared.service.reads().latest(deadline).await?, brokers.clone());
+            // The request has no order flag, so it must not clear one.
+            for (name, queues) in &mut brokers {
+                queues.order = view.tables.queue(&topic, name).is_some_and(|row| row.queues.order);
+            }
+            caller.put_topic(topic.clone(), brokers, deadline).await
+        };
         match until_led(deadline, put).await {
             // A stock name server also answers with success, and does nothing.
             Ok(_) | Err(ServiceError::NotFound(Missing::Broker(_))) => Ok(done()),

@@ -1,6 +1,8 @@
 //! 205, 216, 217, 318, 319, 327.
 
 use serde_json::json;
+use signpost_namesrv::fake_log::queues;
+use signpost_namesrv::routes::command::{QueueConfig, RouteCommand};
 use signpost_remoting::RemotingCommand;
 
 use crate::replica::{Replica, look_up, remark, request, text};
@@ -75,6 +77,10 @@ async fn a_topic_is_made_on_known_brokers_or_quietly_not_at_all() {
     for nothing in ["", "{}", r#"{"queueDatas":[]}"#] {
         assert_eq!(replica.ask(put_topic("None", nothing)).await.code, 0, "{nothing}");
     }
+    let brokers = [("a".into(), QueueConfig { order: true, ..queues() })].into();
+    replica.apply(RouteCommand::PutTopic { topic: "O".into(), brokers });
+    assert_eq!(replica.ask(put_topic("O", &on(&["a"], 8))).await.code, 0);
+    assert!(format!("{:?}", replica.log.proposed().last()).contains("order: true"));
     let proposed = replica.log.proposed().len();
     for wrong in ["[", "nonsense", &on(&["a"], 65_536), &on(&["a"], -1)] {
         assert_eq!(replica.ask(put_topic("Wrong", wrong)).await.code, 1, "{wrong}");
