@@ -7,6 +7,7 @@ use signpost_raft::machine::NodeId;
 use tokio::time::Instant;
 
 use crate::answers::{Alarm, milliseconds};
+use crate::errors::Unavailable;
 use crate::log::Trouble;
 
 /// Very many brokers are missing, and the mass-expiry brake holds or has held.
@@ -104,6 +105,12 @@ impl Alarms {
         };
         raised.iter().map(alarm).collect()
     }
+}
+
+/// Refuses the alarms that are raised only once, because a release would hide their cause for good.
+pub(crate) fn check_releasable(kind: &str) -> Result<(), Unavailable> {
+    let why = format!("the alarm {kind} ends only when its cause is repaired");
+    if let CERTIFICATE_ENDS | SECRETS_KEY = kind { Err(Unavailable::Refused(why)) } else { Ok(()) }
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use super::super::parts::{
 };
 use super::{Plan, ServiceCall};
 use crate::access::ACCESS_VERSION;
-use crate::alarms::{MASS_EXPIRY, NAME_IN_TWO_CLUSTERS};
+use crate::alarms::{MASS_EXPIRY, NAME_IN_TWO_CLUSTERS, check_releasable};
 use crate::answers::{Alarm, TopicChange, milliseconds};
 use crate::errors::{Missing, ServiceError, Unavailable};
 use crate::http::names::{self, Checked, require};
@@ -244,6 +244,7 @@ pub(super) fn release(fields: &Fields, alarms: &[Alarm]) -> Checked<Plan> {
     let Some(alarm) = alarms.iter().find(|alarm| alarm.kind == kind) else {
         return Err(ServiceError::NotFound(Missing::Alarm(kind)));
     };
+    check_releasable(&kind)?;
     let preview = html! {
         p { "The alarm " b { (kind) } " will end. It says: " (sentence(&alarm.detail)) }
         @match &*kind {

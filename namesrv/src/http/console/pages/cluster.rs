@@ -13,6 +13,7 @@ use super::super::parts::{
     bar, columns, count, counted, duration, name, row_action, sentence, table, url,
 };
 use super::Section;
+use crate::alarms::check_releasable;
 use crate::answers::Alarm;
 use crate::errors::ServiceError;
 use crate::http::cluster::cluster_status;
@@ -236,7 +237,9 @@ pub(super) async fn alarms(request: &PageRequest, caller: &AdmittedCaller) -> Pa
                 th scope="row" { span.tag.bad { (alarm.kind) } }
                 td.wide { (sentence(&alarm.detail)) }
                 td.whole { (duration(alarm.age_ms)) " ago" }
-                td { (row_action(&url(ConsoleAction::ReleaseAlarm.path(), &[("kind", &alarm.kind)]), "Release", &alarm.kind)) }
+                td { @if check_releasable(&alarm.kind).is_ok() {
+                    (row_action(&url(ConsoleAction::ReleaseAlarm.path(), &[("kind", &alarm.kind)]), "Release", &alarm.kind))
+                } }
             }
         }
     };

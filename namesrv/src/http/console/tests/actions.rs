@@ -73,6 +73,9 @@ async fn the_name_service_refuses_what_the_preview_has_warned_of() {
     preview.says(200, &["It will be refused", "last writable queues of orders"]);
     scene.confirm(&admin, Drain, &preview).await.says(503, &["last writable queues"]);
     assert_eq!(scene.state(), before);
+    scene.service.alarms.raise(crate::alarms::CERTIFICATE_ENDS, "soon".into());
+    let preview = scene.preview(&admin, ReleaseAlarm, &[("kind", "certificate-ends")]).await;
+    preview.says(503, &["only when its cause is repaired"]);
 }
 
 #[tokio::test(start_paused = true)]
