@@ -257,17 +257,6 @@ impl Operation {
     }
 }
 
-/// Is this entry of the log that write? The leader may have narrowed a registration to what differs.
-pub(crate) fn is_same_write(asked: &RouteCommand, logged: &RouteCommand) -> bool {
-    match (asked, logged) {
-        (RouteCommand::Register(asked), RouteCommand::Register(logged)) => {
-            (&asked.key, asked.claim, &asked.address)
-                == (&logged.key, logged.claim, &logged.address)
-        }
-        _ => asked == logged,
-    }
-}
-
 pub(crate) fn has_effect(outcome: &RouteOutcome) -> bool {
     match outcome {
         RouteOutcome::Registered { changed, .. } => *changed,

@@ -104,15 +104,17 @@ pub fn judge(run: &Run) -> Judgement {
         results.doubt("history", format!("{} operations were too many to keep", run.forgotten));
     }
     let mut answered = operations.iter().filter(|one| one.answer().is_some());
+    let has_written = operations.iter().any(|one| one.is_acknowledged_write());
+    let all_left_out = run.kinds.is_empty() && !run.left_out.is_empty();
     let all_failed = !run.faults.is_empty() && run.faults.iter().all(|fault| fault.failed);
     let is_idle = |check| results.judged.get(check).is_none_or(|count| *count == 0);
     for (check, applies, why) in [
         ("live_brokers", is_idle("live_brokers"), "no stock broker has registered"),
         ("access", is_idle("access"), "no call of an intruder was refused"),
         ("agreement", is_idle("agreement"), "there is no journal to replay"),
-        ("history", answered.clone().next().is_none(), "no operation was answered at all"),
+        ("history", !has_written, "no write was acknowledged"),
         ("sends", !answered.any(|one| one.is_send()), "no send was acknowledged"),
-        ("faults", all_failed, "none of the faults could be made"),
+        ("faults", all_failed || all_left_out, "none of the faults could be made"),
     ] {
         if applies && is_made(check) {
             results.doubt(check, why);

@@ -40,10 +40,8 @@ use crate::workload::workers::{Workers, backoff};
 const WARM_UP: Duration = Duration::from_millis(1_500);
 /// How long all replicas may take to be ready once no fault is left.
 const READY_TIMEOUT: Duration = Duration::from_secs(30);
-/// Claim 10 speaks of election times. This is the product's own default, its longest.
-const ELECTION_TIME: Duration = Duration::from_millis(500);
-/// Claim 10 allows ten of them.
-const CONVERGED_WITHIN: Duration = ELECTION_TIME.saturating_mul(10);
+/// How long ready replicas may take to acknowledge a registration, and to agree (claim 10).
+const CONVERGED_WITHIN: Duration = Duration::from_secs(5);
 const SEND_INTERVAL: Duration = Duration::from_millis(25);
 /// Between two looks at memory and descriptors.
 const USED_INTERVAL: Duration = Duration::from_secs(5);
@@ -221,9 +219,12 @@ async fn inject_faults(testbed: &Arc<Testbed>, stop: &CancellationToken, run: &m
 /// Ends all faults; then a new registration must be acknowledged soon (claim 10).
 async fn heal(testbed: &Testbed, when: &str, run: &mut Run) -> Result<(), Error> {
     testbed.heal().await?;
-    members::finish_changes(testbed).await?;
+    // A cluster that does not recover is a finding, so the run goes on to its report.
+    let finding = |why| Violation::new("convergence", format!("{when}: {why}"));
+    run.doubts.extend(members::finish_changes(testbed).await.err().map(finding));
     for node in testbed.cluster.nodes() {
-        testbed.cluster.local.until_ready(node, READY_TIMEOUT).await?;
+        let ready = testbed.cluster.local.until_ready(node, READY_TIMEOUT).await;
+        run.violations.extend(ready.err().map(finding));
     }
     let deadline = testbed.now() + CONVERGED_WITHIN;
     let mut auditor = auditor(testbed, run, 0);

@@ -10,7 +10,7 @@ use futures_util::FutureExt as _;
 use signpost_chaos::checks::convergence::{Convergence, is_uniform};
 use signpost_chaos::checks::findings::Violation;
 use signpost_chaos::checks::stock::{self, REFUSED, RemovalBounds, SILENT};
-use signpost_chaos::checks::{self, Evidence, agreement};
+use signpost_chaos::checks::{self, Evidence, agreement, leases};
 use signpost_chaos::history::Operation;
 use signpost_chaos::random::Random;
 use signpost_chaos::verdict::Counters;
@@ -264,6 +264,9 @@ impl Running {
         count_calls(&evidence.operations, &mut counters);
         counters.add("dead brokers looked for in steady times", late.judged);
         results.add("dead_brokers", late);
+        let late = leases::late(&evidence.operations, &bounds.steady, SILENT);
+        counters.add("silent brokers looked for in steady times", late.judged);
+        results.add("late", late);
         counters.add("silent brokers", clients.silences.load(Ordering::Relaxed));
         counters.add("access control enforced", access::is_enforced(self.seed).into());
         if let Ok(truth) = agreement::check(&evidence.journals) {

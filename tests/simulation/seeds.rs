@@ -83,7 +83,7 @@ const LEAST_OF_EACH: [Required; 6] = [
 
 /// And all together, if they are as many as usual. Counted from what happened, not from what was
 /// meant to: a paused leader, say, counts when another one led by the time it went on.
-const LEAST_OF_ALL: [Required; 41] = [
+const LEAST_OF_ALL: [Required; 42] = [
     ("operations", 100_000),
     ("faults", 2_000),
     ("leader changes", 1_000),
@@ -116,6 +116,7 @@ const LEAST_OF_ALL: [Required; 41] = [
     ("fault: broker killed", 100),
     ("fault: broker's connections closed", 100),
     ("dead brokers looked for in steady times", 50),
+    ("silent brokers looked for in steady times", 10),
     ("elections: Gone", 20),
     ("elections: Silent", 10),
     ("elections: Restarted", 10),

@@ -43,8 +43,8 @@ const LEASE_TTL: Duration = Duration::from_millis(600);
 const MANY_TOPICS: u64 = 8_000;
 const MANY_PER_MILLE: [u64; 4] = [0, 0, 0, 40];
 
-/// How long a broker is silent at times, while its client goes on.
-const SILENCE: Duration = Duration::from_millis(2_500);
+/// How long a broker is silent at times, while its client goes on. It outlasts the bound of claim 8.
+const SILENCE: Duration = Duration::from_millis(3_500);
 
 /// Heartbeats come at random, so that some leases end.
 const MIX: Mix = Mix {

@@ -2,11 +2,11 @@
 //! that of its own entry; a read's body is, byte for byte for routes, what the tables say there.
 
 use serde_json::{Value, json};
-use signpost_namesrv::routes::RouteTables;
 use signpost_namesrv::routes::command::{RouteCommand, RouteOutcome};
+use signpost_namesrv::routes::{Admission, RouteTables};
 
 use super::agreement::Truth;
-use crate::history::{Answer, Operation, ReadTarget, is_same_write};
+use crate::history::{Answer, Operation, ReadTarget};
 
 /// Every answer, against the tables at its index.
 pub(super) fn check(truth: &Truth, operations: &[Operation]) -> Vec<String> {
@@ -29,26 +29,20 @@ fn write(
     command: &RouteCommand,
     answer: &Answer,
 ) -> Result<(), String> {
-    if let Some(entry) = truth.entry(answer.index)
-        && is_same_write(command, &entry.command)
-    {
-        return match &entry.outcome {
-            RouteOutcome::Refused(why) => Err(format!("acknowledged, but refused with {why:?}")),
-            RouteOutcome::Registered { epoch, .. } if answer.epoch != Some(*epoch) => {
-                Err(format!("its entry says epoch {epoch}"))
-            }
-            _ => Ok(()),
+    // The log has only what a registration changes, and nothing of a retry. But the tables must have all of it.
+    if let RouteCommand::Register(register) = command {
+        return match tables.admit(register) {
+            Admission::Unchanged { epoch } if answer.epoch == Some(epoch) => Ok(()),
+            _ => Err(format!("the tables have {:?}", tables.registration(&register.key))),
         };
     }
-    // A retry: the log already had this write, and the registration that it made is still alive.
-    let RouteCommand::Register(register) = command else {
-        return Err("not in the log at its index".into());
-    };
-    match tables.registration(&register.key) {
-        Some(live) if register.claim == Some(live.claim) && answer.epoch == Some(live.epoch) => {
-            Ok(())
+    let entry = truth.entry(answer.index).filter(|entry| entry.command == *command);
+    match &entry.ok_or("not in the log at its index")?.outcome {
+        RouteOutcome::Refused(why) => Err(format!("acknowledged, but refused with {why:?}")),
+        RouteOutcome::Registered { epoch, .. } if answer.epoch != Some(*epoch) => {
+            Err(format!("its entry says epoch {epoch}"))
         }
-        live => Err(format!("neither in the log at its index nor alive there: {live:?}")),
+        _ => Ok(()),
     }
 }
 

@@ -32,7 +32,7 @@ pub(crate) fn check(
     let mut written: Vec<Duration> = written.map(|one| one.ended).collect();
     written.sort_unstable();
     let mut found = Judged::default();
-    for record in faults.iter().filter(|record| record.kind.is_harmless() && !record.failed) {
+    for record in faults.iter().filter(|record| record.kind.is_harmless()) {
         let Some(until) = record.ended else { continue };
         let from = record.began;
         let disturbs = |other: &FaultRecord| {

@@ -7,13 +7,13 @@
 //! Nor late: while the cluster is steady a linearizable list shows no broker that has been silent for
 //! longer than its ttl, two scans and a commit.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
 use itertools::Itertools as _;
 use signpost_client::types::BrokerList;
-use signpost_namesrv::routes::command::{BrokerKey, ExpiryCause, RouteCommand, RouteOutcome};
+use signpost_namesrv::routes::command::{BrokerKey, Claim, RouteCommand, RouteOutcome};
 use signpost_raft::machine::Index;
 
 use super::agreement::Truth;
@@ -37,9 +37,17 @@ pub(crate) fn early(operations: &[Operation], truth: Option<&Truth>, quick_perce
     let renewals = renewals(operations, quick_percent);
     let mut violations =
         truth.map(|truth| expired(truth, operations, &renewals)).unwrap_or_default();
-    let may_have_left = may_have_left(operations);
+    let possible = operations.iter().filter(|one| !matches!(one.outcome, Outcome::Refused(_)));
+    let unregisters = possible.filter_map(|one| match one.write()? {
+        RouteCommand::Unregister(write) => Some((&write.key, (one.began, write.epoch))),
+        _ => None,
+    });
+    let unregisters = unregisters.into_group_map();
     violations.extend(missing(operations, &renewals, |key, renewal, read| {
-        renewal.epoch.is_some() && may_have_left.get(key).is_none_or(|since| read.ended < *since)
+        let may_have_left = unregisters.get(key).into_iter().flatten().any(|(began, epoch)| {
+            *began <= read.ended && (epoch.is_none() || *epoch >= renewal.epoch)
+        });
+        renewal.epoch.is_some() && !may_have_left
     }));
     let over_http = renewals.values().flatten().filter(|renewal| renewal.epoch.is_some());
     Judged { violations, judged: over_http.count() as u64 }
@@ -77,11 +85,7 @@ pub(super) fn held<'a, 'b>(
 
 /// Claim 8, in the `steady` times: those with one leader that a quorum hears, and without the mass-expiry brake. The
 /// `slack` is two scans and a commit.
-pub(crate) fn late(
-    operations: &[Operation],
-    steady: &[Range<Duration>],
-    slack: Duration,
-) -> Judged {
+pub fn late(operations: &[Operation], steady: &[Range<Duration>], slack: Duration) -> Judged {
     // The calls of each broker, whatever came of them, and its longest ttl.
     let mut brokers: BTreeMap<&BrokerKey, (Vec<&Operation>, Duration)> = BTreeMap::new();
     for operation in operations {
@@ -90,7 +94,7 @@ pub(crate) fn late(
         calls.push(operation);
         *ttl = ttl_of(operation).unwrap_or_default().max(*ttl);
     }
-    // A call whose outcome is unknown may still be under way, so its broker never counts as silent.
+    // A call whose outcome is unknown may still be under way, so its broker is not silent until that call is superseded.
     let over = |call: &Operation| match call.outcome {
         Outcome::Unknown(_) => Duration::MAX,
         _ => call.ended,
@@ -101,6 +105,11 @@ pub(crate) fn late(
         let Some(steady) = steady_time_of(read, steady) else { continue };
         for (key, (calls, ttl)) in &brokers {
             let made = calls.iter().filter(|call| call.began <= read.ended);
+            let registered = made.clone().rev().find_map(|call| match call.write()? {
+                RouteCommand::Register(write) => Some((write.claim?, call.answer()?.epoch?)),
+                _ => None,
+            });
+            let made = made.filter(|call| !registered.is_some_and(|by| is_superseded(call, by)));
             let Some(last) = made.max_by_key(|call| over(call)) else { continue };
             let silent_since = over(last);
             // A new leader gives every lease its full ttl again.
@@ -164,14 +173,15 @@ fn caller(operation: &Operation) -> Option<&BrokerKey> {
     }
 }
 
-/// From when on a broker may have left by its own or an operator's wish.
-fn may_have_left(operations: &[Operation]) -> HashMap<&BrokerKey, Duration> {
-    let possible = operations.iter().filter(|one| !matches!(one.outcome, Outcome::Refused(_)));
-    let wishes = possible.filter_map(|one| match one.write()? {
-        RouteCommand::Unregister(write) => Some((&write.key, one.began)),
-        _ => None,
-    });
-    wishes.into_grouping_map().min()
+/// Whether this call can renew nothing after that acknowledged registration, however late it arrives.
+fn is_superseded(call: &Operation, (claim, epoch): (Claim, Index)) -> bool {
+    match &call.call {
+        Call::Heartbeat(beat) => beat.epoch < epoch,
+        Call::Write(RouteCommand::Register(write)) => write.claim.is_some_and(|own| own < claim),
+        Call::Write(RouteCommand::Patch(write)) => write.epoch < epoch,
+        Call::Write(RouteCommand::Unregister(write)) => write.epoch.is_some_and(|own| own < epoch),
+        _ => false,
+    }
 }
 
 /// Expiries that a client saw applied while the lease was still valid.
@@ -180,7 +190,7 @@ fn expired(truth: &Truth, operations: &[Operation], renewals: &LeaseRenewals<'_>
     let mut violations = Vec::new();
     for (index, entry) in truth.entries() {
         let RouteCommand::Expire(expire) = &entry.command else { continue };
-        if entry.outcome != RouteOutcome::Expired || expire.cause == ExpiryCause::Closed {
+        if entry.outcome != RouteOutcome::Expired {
             continue;
         }
         let held = renewals.get(&expire.key).into_iter().flatten();

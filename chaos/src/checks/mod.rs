@@ -26,7 +26,7 @@ pub mod convergence;
 mod durability;
 pub mod findings;
 pub(crate) mod harmless;
-pub(crate) mod leases;
+pub mod leases;
 mod linearizable;
 pub(crate) mod messages;
 mod min_index;
@@ -77,7 +77,8 @@ pub fn all(evidence: &Evidence, first_replicas: u64) -> CheckResults {
     let truth = replay.as_ref().ok().filter(|_| !journals.is_empty());
     let ordered = answers(|one| one.read().is_none_or(|read| read.linearizable));
     add("order", order::check(operations), ordered);
-    let with_min_index = answers(|one| one.read().is_some_and(|read| read.min_index.is_some()));
+    let with_min_index =
+        answers(|one| one.read().and_then(|of| of.min_index.or(of.after)).is_some());
     add("min_index", min_index::check(operations), with_min_index);
     let (searched, cut_short) = linearizable::check(operations, linearizable::STEPS_MAX);
     add("linearizable", searched.violations, searched.judged);

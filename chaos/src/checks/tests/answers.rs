@@ -1,4 +1,4 @@
-use signpost_namesrv::routes::command::RouteCommand;
+use signpost_namesrv::routes::command::{QueueConfig, RouteCommand};
 
 use super::story::{put, read, register, saw, truth, wrote};
 use crate::checks::answers::check;
@@ -24,6 +24,10 @@ fn an_acknowledged_write_that_is_not_in_the_log_is_caught() {
     assert_eq!(wrong(wrote(put("k", "lost"), 4, 0, 1)), 1);
     assert_eq!(wrong(wrote(put("k", "a"), 5, 0, 1)), 1, "at another index");
     assert_eq!(wrong(wrote(register("b", 9), 4, 0, 1)), 1);
+    let RouteCommand::Register(mut more) = register("b", 1) else { unreachable!() };
+    let one = QueueConfig { read_queues: 1, write_queues: 1, perm: 6, sys_flag: 0, order: false };
+    more.topics = [("lost".to_owned(), one)].into_iter().collect();
+    assert_eq!(wrong(wrote(RouteCommand::Register(more), 3, 0, 1)), 1, "a topic is missing");
 }
 
 #[test]

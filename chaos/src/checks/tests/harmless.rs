@@ -29,6 +29,7 @@ fn a_lost_leader_and_writes_that_wait_are_caught() {
         ("all is steady", large(9_000), None, 0..0, 0),
         ("trouble comes later", large(9_000), Some(9_500), 9_000..12_000, 0),
         ("the leader is lost", large(9_000), Some(6_000), 0..0, 1),
+        ("the fault fails too", FaultRecord { failed: true, ..large(9_000) }, Some(6_000), 0..0, 1),
         ("writes wait", fault(FaultKind::BalancerRestart, 5_000, 9_000), None, 5_500..8_500, 1),
         ("this size allows two more seconds", large(12_000), None, 5_500..8_500, 0),
         ("they wait longer than that", large(12_000), None, 5_500..9_500, 1),

@@ -1,4 +1,4 @@
-use signpost_namesrv::routes::command::ExpiryCause;
+use signpost_namesrv::routes::command::{ExpiryCause, RouteCommand, Unregister};
 
 use super::story::{self, NOTHING, expired, key, ms, operation, register, seen, unregister, wrote};
 use crate::checks::leases::{early, late};
@@ -34,7 +34,6 @@ fn leases_that_last_are_fine() {
     // An expiry after the ttl; one of another epoch; one that nobody saw in time.
     assert_eq!(gone(ExpiryCause::Silent, &[registered(), seen(1_100)]), 0);
     assert_eq!(gone(ExpiryCause::Silent, &[registered()]), 0);
-    assert_eq!(gone(ExpiryCause::Closed, &[registered(), seen(100)]), 0);
 }
 
 #[test]
@@ -51,6 +50,10 @@ fn leases_that_end_early_are_caught() {
     assert_eq!(early(&renewed, None, 0).violations.len(), 1);
     assert_eq!(gone(ExpiryCause::Silent, &[registered(), seen(900)]), 1);
     assert_eq!(gone(ExpiryCause::Silent, &[registered(), beat(500, 510), seen(1_300)]), 1);
+    assert_eq!(gone(ExpiryCause::Closed, &[registered(), seen(100)]), 1);
+    let left = RouteCommand::Unregister(Unregister { key: key("b"), claim: None, epoch: Some(3) });
+    let (left, back) = (wrote(left, 4, 20, 30), wrote(register("b", 3), 5, 40, 50));
+    assert_eq!(early(&[left, back, listed(false, 500, 600)], None, 0).violations.len(), 1);
     // Acknowledged after the expiry had been applied, even: nobody may be told so.
     assert_eq!(gone(ExpiryCause::Silent, &[registered(), seen(1_100), beat(1_050, 1_200)]), 1);
 }
@@ -67,6 +70,7 @@ fn silent_brokers_go_in_time_or_are_caught() {
     let (there, gone) = (|at| listed(true, at, at + 10), |at| listed(false, at, at + 10));
     let left = || wrote(unregister(2), 4, 100, 110);
     let lost = Operation { outcome: Outcome::Unknown("no answer".into()), ..beat(900, 910) };
+    let back = wrote(register("b", 2), 5, 2_000, 2_010);
     let refused = Operation { outcome: Outcome::Refused("410".into()), ..beat(900, 910) };
     for (case, calls, found) in [
         ("it need not be gone yet", vec![there(1_200)], (0, 0)),
@@ -74,7 +78,8 @@ fn silent_brokers_go_in_time_or_are_caught() {
         ("it has renewed", vec![beat(900, 910), there(2_000)], (0, 0)),
         ("one silence counts once", vec![gone(2_000), gone(3_000)], (0, 1)),
         ("one that has unregistered is not silent", vec![left(), gone(4_000)], (0, 0)),
-        ("its last heartbeat may be under way", vec![lost, there(4_000)], (0, 0)),
+        ("its last heartbeat may be under way", vec![lost.clone(), there(4_000)], (0, 0)),
+        ("that heartbeat is of a former epoch", vec![lost, back, there(4_000)], (1, 1)),
         ("it stays", vec![there(2_000)], (1, 1)),
         ("it stays too long after a heartbeat", vec![beat(900, 910), there(2_200)], (1, 1)),
         ("a refused heartbeat renews nothing", vec![refused, there(2_200)], (1, 1)),

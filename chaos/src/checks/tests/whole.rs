@@ -7,6 +7,7 @@ use crate::checks::convergence::{Convergence, ReplicaState};
 use crate::checks::{Evidence, all};
 use crate::faults::kind::FaultKind;
 use crate::faults::record::FaultRecord;
+use crate::history::{Call, Operation, Read};
 
 fn good_run() -> Evidence {
     let commands = [(2, put("k", "a")), (3, register("b", 1)), (5, put("k", "c"))];
@@ -44,6 +45,9 @@ fn each_broken_run_is_caught_by_its_checker() {
     assert_eq!(found(stale), ["order", "linearizable"]);
     let old = || local(read(None, 1, 60, 61), Some(2));
     assert_eq!(found(|run| run.operations.push(old())), ["min_index"]);
+    let waiting = Read { min_index: None, after: Some(2), ..old().read().unwrap().clone() };
+    let waiting = || Operation { call: Call::Read(waiting.clone()), ..old() };
+    assert_eq!(found(|run| run.operations.push(waiting())), ["min_index"]);
     let lost = || wrote(put("k", "lost"), 6, 30, 31);
     assert_eq!(found(|run| run.operations.push(lost())), ["answers"]);
     let unasked = |run: &mut Evidence| drop(run.operations.remove(4));
@@ -71,11 +75,15 @@ fn checks_that_need_a_replay_judge_nothing_when_the_replicas_disagree() {
 }
 
 #[test]
-fn a_run_without_journals_sends_or_faults_is_no_pass() {
+fn a_run_without_journals_writes_sends_or_faults_is_no_pass() {
     let fault = FaultRecord { failed: true, ..FaultRecord::new(FaultKind::KillAll, None, ms(0)) };
-    let run = crate::run::Run { faults: vec![fault], ..Default::default() };
-    let doubts = crate::judge::judge(&run).doubts;
-    for check in ["agreement", "sends", "faults"] {
-        assert!(doubts.iter().any(|doubt| doubt.check == check), "{check}: {doubts:?}");
+    let left_out = vec![(FaultKind::DiskFull, String::new())];
+    for (faults, left_out) in [(vec![fault], vec![]), (vec![], left_out)] {
+        let mut run = crate::run::Run { faults, left_out, ..Default::default() };
+        run.evidence.operations.push(local(read(None, 1, 0, 1), None));
+        let doubts = crate::judge::judge(&run).doubts;
+        for check in ["agreement", "history", "sends", "faults"] {
+            assert!(doubts.iter().any(|doubt| doubt.check == check), "{check}: {doubts:?}");
+        }
     }
 }
