@@ -3,8 +3,8 @@
 mod status;
 
 use clap::{Args, Subcommand};
-use signpost_client::Client;
 use signpost_client::types::{Member, UpgradeFinished};
+use signpost_client::{Client, ReadMode};
 use signpost_options::parse_host_port;
 
 pub(crate) use self::status::status;
@@ -79,7 +79,7 @@ pub(crate) async fn run(options: &ClusterArgs, format: Format) -> Result<u8, Fai
     match action {
         ClusterAction::Status => return status(target, format).await,
         ClusterAction::Members => {
-            let members = target.client()?.cluster_status().await?.value.members;
+            let members = members(&target.client()?).await?;
             output::answer(format, &members, || member_table(&members))?;
         }
         ClusterAction::Add { id, peer } => {
@@ -144,8 +144,17 @@ pub(crate) async fn run(options: &ClusterArgs, format: Format) -> Result<u8, Fai
 }
 
 async fn is_member(client: &Client, id: u64) -> Result<bool, Failure> {
-    let members = client.cluster_status().await?.value.members;
-    Ok(members.iter().any(|member| member.id == id))
+    Ok(members(client).await?.iter().any(|member| member.id == id))
+}
+
+async fn members(client: &Client) -> Result<Vec<Member>, Failure> {
+    let mut status = client.cluster_status().await?.value;
+    // Such a replica does not know the members. It refuses reads, so a read moves the client to another one.
+    let is_outside = matches!(&*status.role, "waiting" | "removed");
+    if is_outside && client.clusters(ReadMode::AnyLocal).await.is_ok() {
+        status = client.cluster_status().await?.value;
+    }
+    Ok(status.members)
 }
 
 fn member_table(members: &[Member]) -> String {

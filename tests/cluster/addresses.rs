@@ -11,6 +11,7 @@ use signpost_testkit::wait::{until, until_seen};
 use crate::support::brokers::{keep, register, renewed};
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::http;
+use crate::support::program::signpost;
 
 const NOT_TOLD: &str = "no leader could be told where this replica is";
 
@@ -78,6 +79,13 @@ async fn one_command_tells_where_a_replica_is_that_does_not_know_it_itself() {
     cluster.command(leader, &format!("move 4 {address}")).await.unwrap();
     cluster.ready(4).await;
     know_each_other(&cluster).await;
+    // A replica that waits to join knows no members. The command begins at a random replica.
+    cluster.launch_joining(5);
+    until("it serves", || cluster.status(5)).await;
+    let line = format!("cluster members --namesrv {},{}", cluster.http(5), cluster.http(leader));
+    for _ in 0..10 {
+        signpost(&line, &[]).await.says(&[&address.to_string()]);
+    }
 }
 
 #[tokio::test]

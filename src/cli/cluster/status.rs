@@ -89,6 +89,10 @@ impl ReplicaReport {
             ReplicaAnswer::Error(_) => None,
         }
     }
+
+    fn refuses_access(&self) -> bool {
+        matches!(&self.answer, ReplicaAnswer::Error(error) if error.starts_with("status 401"))
+    }
 }
 
 impl ClusterReport {
@@ -115,7 +119,8 @@ fn judge(mut replicas: Vec<ReplicaReport>) -> ClusterReport {
     let answers_of = |id| statuses.iter().filter(move |status| status.node_id == id);
     let voters_agree = voters.iter().all(|voter| answers_of(voter.id).any(|s| s.leader == leader));
     let answering = voters.iter().filter_map(|voter| answers_of(voter.id).next()).count();
-    let is_minority = !voters.is_empty() && 2 * answering <= voters.len();
+    let refusing = replicas.iter().filter(|replica| replica.refuses_access()).count();
+    let is_minority = !voters.is_empty() && 2 * (answering + refusing) <= voters.len();
     let minority = is_minority.then_some((answering, voters.len()));
     let ids = statuses.iter().filter_map(|status| Some((status.cluster.clone()?, status.node_id)));
     let mut clusters = BTreeMap::from_iter(ids.into_group_map());
@@ -132,7 +137,7 @@ fn report_table(report: &ClusterReport) -> String {
     let mut notes = report.minority.map_or_else(String::new, |(answering, voters)| {
         format!("only {answering} of {voters} voters answered, too few for a quorum\n")
     });
-    for ReplicaReport { http, answer, reasons } in &report.replicas {
+    for replica @ ReplicaReport { http, answer, reasons } in &report.replicas {
         notes.extend(reasons.iter().map(|reason| format!("{http}: {reason}\n")));
         match answer {
             ReplicaAnswer::Status(status) => {
@@ -140,8 +145,7 @@ fn report_table(report: &ClusterReport) -> String {
                 table.row([node_id, role, term, &cell(*leader), applied, digest, http]);
             }
             ReplicaAnswer::Error(error) => {
-                let role =
-                    if error.starts_with("status 401") { "no-access" } else { "unreachable" };
+                let role = if replica.refuses_access() { "no-access" } else { "unreachable" };
                 table.row([&"", &role, &"", &"", &"", &"", http]);
                 notes.push_str(&format!("{http}: {error}\n"));
             }
@@ -260,5 +264,8 @@ mod tests {
         let json = serde_json::to_value(&report).expect("JSON");
         assert_eq!(json["replicas"][0]["status"]["nodeId"], 1);
         assert_eq!(json["replicas"][1]["error"], "failed: nobody there");
+        let answer = ReplicaAnswer::Error("status 401".to_owned());
+        let locked = judge(vec![up(1, "leader", Some(1)), ReplicaReport { answer, ..down("h:2") }]);
+        assert_eq!(locked.minority, None, "a replica that refuses the caller is running");
     }
 }

@@ -7,6 +7,7 @@ use tokio::time::timeout;
 
 use super::{addresses, bodies};
 use crate::support::cluster::{Cluster, Settings};
+use crate::support::process::Process;
 use crate::support::program::{run, signpost};
 
 #[tokio::test]
@@ -52,6 +53,9 @@ async fn what_people_type_works_or_is_answered_with_what_is_right() {
         let advice = format!("The HTTP API of this replica is at {}", cluster.http(1));
         ended.says(&[&remoting, &advice]);
     }
+    let mut watch = std::process::Command::new(env!("CARGO_BIN_EXE_signpost"));
+    watch.env_clear().args(["route", "orders", "--watch", "--timeout=1s", "--namesrv", &remoting]);
+    Process::start("watch", watch, &cluster.path("watch.log")).says("RocketMQ's").await;
     broker.stop().await;
 }
 
