@@ -132,3 +132,10 @@ async fn what_arrives_is_shown_once_over_a_broker_s_restart() {
     assert_eq!([next().await, next().await], [7, 8]);
     following.abort();
 }
+
+#[test]
+fn the_queues_of_a_route_are_bounded() {
+    let mut route = signpost_testkit::name_cluster::route(&[("a", "a:1")]);
+    route.queue_datas[0].read_queue_nums = 100_000;
+    assert_eq!(super::queue::readable("t", &route).len(), 65_535);
+}

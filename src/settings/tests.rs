@@ -81,6 +81,17 @@ fn a_flag_wins_over_a_conflicting_option_of_the_file() {
 }
 
 #[test]
+fn a_variable_that_a_flag_overrules_overrules_no_other_option() {
+    let [flag, variable, other] = ["flag", "variable", "other"].map(|id| Arg::new(id).long(id));
+    let variable = variable.env("PATH").conflicts_with_all(["flag", "other"]);
+    let command = Command::new("c").ignore_errors(true).args([flag, variable, other]);
+    for (line, loser) in [("c --flag 1", "variable"), ("c", "flag other")] {
+        let losers = overruled(&command, &command.clone().get_matches_from(line.split(' ')));
+        assert_eq!(Vec::from_iter(losers).join(" "), loser);
+    }
+}
+
+#[test]
 fn flags_win_over_the_file_and_the_file_over_the_defaults() {
     let text = format!("{REPLICA}lease-ttl = \"3s\"\njoin = true\npeers = \"1=a:1,2=b:1\"\n");
     let line = "namesrv --lease-ttl 7s --peers 2=x:1 --join=false";

@@ -158,6 +158,7 @@ async fn a_removed_replica_is_dropped_and_the_one_it_names_is_asked() {
     assert_eq!(at_removed.iter().filter(|seen| seen.replica == 0).count(), 1, "asked no more");
     fake.set_mode(2, Mode::Dead);
     client.route("t", ReadMode::Linearizable).await.expect("r0 may be a load balancer");
+    assert_eq!(fake.state().replicas[0].connections_accepted, 2, "a new one may reach another");
 }
 
 #[tokio::test(start_paused = true)]

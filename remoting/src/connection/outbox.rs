@@ -68,3 +68,20 @@ impl Outbox {
         Ok(has_written)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_large_buffer_is_freed_also_after_partial_writes() {
+        let mut outbox = Outbox { bytes: BytesMut::zeroed(4 * KEPT_BYTES), ..Outbox::default() };
+        let mut limits = TimeLimits::new(Default::default());
+        let mut cx = Context::from_waker(std::task::Waker::noop());
+        for _ in 0..8 {
+            let (mut stream, _peer) = tokio::io::duplex(KEPT_BYTES / 2);
+            assert!(outbox.write_to(&mut stream, &mut limits, &mut cx).unwrap());
+        }
+        assert!(outbox.is_empty() && !outbox.bytes.try_reclaim(KEPT_BYTES));
+    }
+}

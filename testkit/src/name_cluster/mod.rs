@@ -95,6 +95,7 @@ pub struct Replica {
     pub frozen_at: Option<u64>,
     pub quorum_age_ms: u64,
     pub never_had_quorum: bool,
+    pub connections_accepted: usize,
     pub script: VecDeque<Scripted>,
 }
 
@@ -205,6 +206,7 @@ impl Dial for FakeCluster {
             if known.is_none_or(|mode| mode == Mode::Dead) {
                 return Err(io::ErrorKind::ConnectionRefused.into());
             }
+            self.state().replicas[replica].connections_accepted += 1;
             let (ours, theirs) = tokio::io::duplex(1 << 16);
             tokio::spawn(self.clone().serve(replica, Box::new(theirs)));
             Ok(Box::new(ours) as BoxedStream)
