@@ -24,7 +24,6 @@ mod sends;
 mod stage;
 
 use std::path::PathBuf;
-use std::process::ExitCode;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -96,22 +95,12 @@ impl Options {
 }
 
 #[tokio::main]
-async fn main() -> ExitCode {
+async fn main() -> Result<()> {
     let dir = env!("CARGO_TARGET_TMPDIR").into();
     let short = Options { rounds: 3, lane_ms: 1000, body: 1024, dir };
     let scenario = Cli::parse().scenario.unwrap_or(Scenario::All(short));
     report::machine();
-    match run(&scenario).await {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            println!("failed: {error}");
-            ExitCode::FAILURE
-        }
-    }
-}
-
-async fn run(scenario: &Scenario) -> Result<()> {
-    match scenario {
+    match &scenario {
         Scenario::All(options) => {
             sends::with_sync(options).await?;
             sends::without_sync(options).await?;

@@ -1,10 +1,10 @@
 //! Two brokers of one name, their three controllers, and their faults.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use signpost_local::log::tail;
-use signpost_local::plan::{on_any_disk, options};
+use signpost_local::plan::on_any_disk;
 use signpost_testkit::credentials::TOKEN;
 use tokio::time::{Instant, sleep_until};
 
@@ -17,8 +17,6 @@ use crate::support::stock::servers::{controller, name_server};
 use crate::support::stock::{Version, list};
 use crate::{Case, System};
 
-/// The processes of our brokers.
-const MEMBERS: [&str; 2] = ["member-1", "member-2"];
 /// After this time a controller that has started hears both brokers: a stock one looks for controllers every 3 s. No
 /// request tells that of a controller that does not lead.
 const HEARD_WITHIN: Duration = Duration::from_secs(5);
@@ -31,10 +29,11 @@ pub(crate) struct Pair {
     probe: Probe,
     java_producer: Option<JavaProducer>,
     heard_at: Instant,
+    our_brokers: BTreeMap<usize, Process>,
     stock_brokers: Vec<Broker>,
     stock_controllers: Vec<Process>,
     _stock_name_server: Option<Process>,
-    /// Our processes. For the stock system it has no replicas, and only gives ports and directories.
+    /// Our replicas. For the stock system it has no replicas, and only gives ports and directories.
     place: Cluster,
 }
 
@@ -78,6 +77,7 @@ impl Pair {
             probe: Probe::new(name_servers, controllers, brokers),
             java_producer: None,
             heard_at: Instant::now() + HEARD_WITHIN,
+            our_brokers: BTreeMap::new(),
             stock_brokers,
             stock_controllers: Vec::new(),
             _stock_name_server,
@@ -121,18 +121,14 @@ impl Pair {
                     None => self.place.kill(leader as u64 + 1),
                 }
             }
-            let (local, ours) = (&self.place.local, MEMBERS[master]);
+            let ours = self.our_brokers.get_mut(&master);
             match (case, self.stock_brokers.get_mut(master)) {
                 (Case::Killed | Case::WithLeader, Some(stock)) => stock.kill(),
-                (Case::Killed | Case::WithLeader, None) => assert!(local.kill(ours).await),
+                (Case::Killed | Case::WithLeader, None) => ours.expect("it runs").kill(),
                 (Case::Stopped, Some(stock)) => stock.stop().await,
-                (Case::Stopped, None) => {
-                    assert!(local.stop(ours).await.expect("it runs").success());
-                }
+                (Case::Stopped, None) => ours.expect("it runs").stop().await,
                 (Case::Frozen | Case::Frozen3s, Some(stock)) => stock.pause().await,
-                (Case::Frozen | Case::Frozen3s, None) => {
-                    assert!(local.pause(ours).await.expect("our own child"));
-                }
+                (Case::Frozen | Case::Frozen3s, None) => ours.expect("it runs").pause().await,
             }
         };
         let accepted = async {
@@ -158,7 +154,7 @@ impl Pair {
         match (case, self.stock_brokers.get_mut(master)) {
             (Case::Frozen | Case::Frozen3s, Some(stock)) => stock.resume(),
             (Case::Frozen | Case::Frozen3s, None) => {
-                self.place.local.resume(MEMBERS[master]).expect("our own child");
+                self.our_brokers.get_mut(&master).expect("it runs").resume();
             }
             _ => self.start_broker(master).await,
         }
@@ -172,18 +168,16 @@ impl Pair {
         if let Some(stock) = self.stock_brokers.get_mut(broker) {
             return stock.run().await;
         }
-        let mut own = on_any_disk();
-        own.extend(options([("name", NAME), ("replicate", "sync"), ("ha-listen", "127.0.0.1:0")]));
+        let (disk, file) = (on_any_disk(), self.place.path("brokers-token"));
+        std::fs::write(&file, TOKEN.unwrap_or_default()).expect("the token is written");
+        let mut own = vec![("name", NAME), ("replicate", "sync"), ("ha-listen", "127.0.0.1:0")];
+        own.extend(disk.iter().map(|(option, value)| (&**option, &**value)));
         // The segments are those of the stock brokers.
-        own.insert("segment-size".into(), "16MiB".into());
-        own.extend(self.is_short.then(|| ("lease-ttl".to_owned(), "3s".to_owned())));
-        if let Some(token) = *TOKEN {
-            let file = self.place.path("brokers-token");
-            std::fs::write(&file, token).expect("the token is written");
-            own.insert("token-file".into(), file.display().to_string());
-        }
-        let (name, address) = (MEMBERS[broker], self.probe.brokers[broker]);
-        self.place.local.start_broker(&[], name, address, own).expect("it starts");
+        own.push(("segment-size", "16MiB"));
+        own.extend(self.is_short.then_some(("lease-ttl", "3s")));
+        own.extend(TOKEN.map(|_| ("token-file", file.to_str().expect("text"))));
+        let (name, address) = (format!("member-{}", broker + 1), self.probe.brokers[broker]);
+        self.our_brokers.insert(broker, self.place.start_broker(&name, address, &own));
     }
 
     async fn stock_controller(&self, own: usize) -> Process {
@@ -191,16 +185,5 @@ impl Pair {
         // With its default of 5 s the scan would take longer than the short time-out itself.
         let scan = self.is_short.then_some(("scanNotActiveBrokerInterval", "1000"));
         controller(&self.probe.controllers, own, &home, scan.as_slice()).await
-    }
-}
-
-impl Drop for Pair {
-    fn drop(&mut self) {
-        if std::thread::panicking() {
-            let members = MEMBERS.map(|member| self.place.local.log_path(member));
-            for log in members.into_iter().filter(|log| log.exists()) {
-                eprintln!("---- the end of {}\n{}", log.display(), tail(&log));
-            }
-        }
     }
 }

@@ -10,7 +10,6 @@ use std::time::Duration;
 use clap::Args;
 use futures_util::future::try_join_all;
 use serde_json::json;
-use signpost_local::retry;
 use signpost_testkit::report::{self, Rounds};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
@@ -18,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::http::{Connection, request};
 use crate::server::{self, Headers, Job};
-use crate::support::cluster::Cluster;
+use crate::support::patient::until_seen;
 use crate::{Result, cluster, fixture};
 
 /// The brokers that are measured beside: one that stays with all topics, and the one that comes and goes.
@@ -36,8 +35,6 @@ const PACE: Duration = Duration::from_millis(5);
 const LOOK_MIN: Duration = Duration::from_secs(1);
 /// Between two events.
 const PAUSE: Duration = Duration::from_millis(500);
-/// Longer than any of them takes.
-const PATIENCE: Duration = Duration::from_secs(60);
 /// What the goal grants beside the control.
 const MARGIN_MS: f64 = 50.0;
 
@@ -98,7 +95,9 @@ pub(crate) async fn run(options: &NeighboursArgs) -> Result<()> {
     cluster.converged().await;
     let crowd =
         Job::Crowd { at: at_leader, topic: AWAITED.into(), clients: waiting }.start().await?;
-    waits(&cluster, leader, waiting).await?;
+    let waiters = || cluster.metric(leader, "signpost_waiters");
+    let all_wait = || until_seen("all clients wait", waiters, |seen| *seen == waiting as u64);
+    all_wait().await;
 
     // Not the first one: all brokers share that, and nobody looks for it.
     let read = request("GET", &format!("/v1/routes/{}", fixture::topic(1)), &[]);
@@ -147,7 +146,7 @@ pub(crate) async fn run(options: &NeighboursArgs) -> Result<()> {
             sleep(LOOK_MIN.saturating_sub(begun.elapsed())).await;
             stop.cancel();
             shown[at].push(try_join_all(honest).await?.into_iter().collect::<Result<_>>()?);
-            waits(&cluster, leader, waiting).await?;
+            all_wait().await;
         }
     }
     drop(crowd);
@@ -180,16 +179,6 @@ async fn populate(at: SocketAddr, topics: usize, brokers: usize) -> Result<u64> 
     let running = JoinSet::from_iter((CROWD..CROWD + AT_ONCE).map(register));
     running.join_all().await.into_iter().collect::<Result<()>>()?;
     Ok(epoch)
-}
-
-async fn waits(cluster: &Cluster, id: u64, wanted: usize) -> Result<()> {
-    retry(PATIENCE, Duration::from_millis(20), || async {
-        match cluster.metric(id, "signpost_waiters").await? as usize {
-            waiting if waiting == wanted => Ok(()),
-            waiting => Err(format!("{waiting} of {wanted} clients wait").into()),
-        }
-    })
-    .await
 }
 
 async fn ask(at: SocketAddr, request: &[u8]) -> Result<()> {

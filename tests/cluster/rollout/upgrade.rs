@@ -179,7 +179,7 @@ const PAUSE: Duration = Duration::from_millis(5);
 struct Upgrade {
     /// The keys whose writes were acknowledged. Each one's value is its own name.
     written: Arc<Mutex<Vec<String>>>,
-    writes: Load<Call>,
+    writes: Load<()>,
     reads: Load<Call>,
     registrations: Load<Option<u64>>,
     /// Whether a single replica has answered.
@@ -236,27 +236,14 @@ impl Upgrade {
 
     /// Ends it. No read may have failed outside a failover, and every replica must have every acknowledged write.
     async fn judge(self, cluster: &Cluster) {
-        let (writes, reads) = (self.writes.stop().await, self.reads.stop().await);
+        self.writes.stop().await;
+        let reads = self.reads.stop().await;
         let changed = self.registrations.stop().await.into_iter().flatten().max();
-        let direct = self.direct_reads.stop().await;
+        assert!(self.direct_reads.stop().await.contains(&true), "no single replica has answered");
         let written = self.written.lock().clone();
         let is_apart = |(call, _): &&Call| {
             self.failovers.iter().all(|gap| call.end < gap.start || gap.end < call.start)
         };
-        for (what, calls) in [("writes", &writes), ("reads", &reads)] {
-            let has_failed = |(_, error): &&Call| error.is_some();
-            let slowest =
-                calls.iter().filter(is_apart).map(|(call, _)| call.end - call.start).max();
-            eprintln!(
-                "{} {what}, {} failed; outside failovers {} failed, and the slowest took {slowest:?}",
-                calls.len(),
-                calls.iter().filter(has_failed).count(),
-                calls.iter().filter(is_apart).filter(has_failed).count(),
-            );
-        }
-        let answered = direct.iter().filter(|is_answered| **is_answered).count();
-        let gaps: Vec<_> = self.failovers.iter().map(|gap| gap.end - gap.start).collect();
-        eprintln!("{answered} reads answered by single replicas; failovers took {gaps:?}");
         let changed = changed.expect("a registration was acknowledged");
         for id in cluster.up() {
             let values = cluster.read(id, &format!("/v1/kv/{NAMESPACE}")).await.ok().json();
@@ -275,15 +262,12 @@ fn latest(keys: &Mutex<Vec<String>>) -> String {
     keys.lock().last().cloned().expect("the first one is there")
 }
 
-/// A write that is under way when its leader is killed may have an unknown outcome. So errors are counted only.
-async fn write(client: Client, key: String, written: Arc<Mutex<Vec<String>>>) -> Call {
+/// A write that is under way when its leader is killed may have an unknown outcome. So errors are allowed.
+async fn write(client: Client, key: String, written: Arc<Mutex<Vec<String>>>) {
     sleep(PAUSE).await;
-    let begun = Instant::now();
-    let error = client.put_kv(NAMESPACE, &key, &key, None).await.err();
-    if error.is_none() {
+    if client.put_kv(NAMESPACE, &key, &key, None).await.is_ok() {
         written.lock().push(key);
     }
-    (begun..Instant::now(), error.map(|error| error.to_string()))
 }
 
 /// Reads a key that was acknowledged before, at any replica.

@@ -1,5 +1,6 @@
 package signpost.stock;
 
+import com.alibaba.fastjson.JSONObject;
 import java.io.BufferedReader;
 import java.io.FileDescriptor;
 import java.io.FileOutputStream;
@@ -29,39 +30,12 @@ final class Line {
 
     /** Prints names and values in turn; numbers and booleans as they are, all else as strings. */
     static void print(Object... namesAndValues) {
-        StringBuilder line = new StringBuilder("{");
+        JSONObject line = new JSONObject();
         for (int at = 0; at < namesAndValues.length; at += 2) {
-            if (at > 0) {
-                line.append(',');
-            }
-            quote(line, (String) namesAndValues[at]);
-            line.append(':');
             Object value = namesAndValues[at + 1];
-            if (value instanceof Number || value instanceof Boolean || value == null) {
-                line.append(value);
-            } else {
-                quote(line, value.toString());
-            }
+            boolean isPlain = value == null || value instanceof Number || value instanceof Boolean;
+            line.put((String) namesAndValues[at], isPlain ? value : value.toString());
         }
-        String whole = line.append("}\n").toString();
-        synchronized (STDOUT) {
-            STDOUT.print(whole);
-            STDOUT.flush();
-        }
-    }
-
-    private static void quote(StringBuilder line, String text) {
-        line.append('"');
-        for (int at = 0; at < text.length(); at++) {
-            char c = text.charAt(at);
-            if (c == '"' || c == '\\') {
-                line.append('\\').append(c);
-            } else if (c < ' ') {
-                line.append(String.format("\\u%04x", (int) c));
-            } else {
-                line.append(c);
-            }
-        }
-        line.append('"');
+        STDOUT.println(line.toJSONString());
     }
 }
