@@ -121,10 +121,10 @@ pub struct Timings {
     /// How long a broker lives without a heartbeat, unless it asks for another time
     #[arg(long, value_name = "DURATION", default_value = "120s", value_parser = parse_duration)]
     pub lease_ttl: Duration,
-    /// The longest time between two looks for brokers that have fallen silent; most are 0.8s apart
+    /// The longest pause between two scans for silent brokers; most scans are 0.8s apart
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = parse_duration)]
     pub scan_interval: Duration,
-    /// From the start to the first such look
+    /// From the start to the first scan
     #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = parse_duration)]
     pub first_scan: Duration,
     /// The longest election timeout: a leader may be deposed unnoticed for about that long.

@@ -33,7 +33,7 @@ pub(crate) struct PublishedTables {
     view: ArcSwap<View>,
     /// The index of the view. It changes only after the [`ChangeSink`] has been called with that view.
     applied: watch::Sender<Index>,
-    /// The early tables of the command that is being applied, if it has more than 2,048 topics.
+    /// The early tables of the command that is being applied, if it may touch over 2,048 topics.
     early: ArcSwapOption<EarlyTables>,
     /// The highest index for which early tables were published.
     pub(crate) early_index: watch::Sender<Index>,

@@ -43,7 +43,7 @@ pub(crate) struct Outgoing {
     /// The encoded properties. In a batch, each message has its own properties in the body.
     pub(crate) properties: String,
     pub(crate) body: Bytes,
-    /// It says how the body is compressed.
+    /// The body's compression flags.
     pub(crate) sys_flag: i32,
     pub(crate) flag: i32,
     pub(crate) born_timestamp_ms: i64,

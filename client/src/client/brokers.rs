@@ -46,7 +46,7 @@ impl Client {
     /// repeated when it may have been executed.
     ///
     /// # Errors
-    /// 409 by its reason; 410: this (incarnation, seq) has been removed since.
+    /// 409: a conflict; 410: this (incarnation, seq) has been removed since.
     pub async fn register(
         &self,
         broker: &BrokerIdentity,
@@ -62,7 +62,7 @@ impl Client {
     /// with a higher seq.
     ///
     /// # Errors
-    /// 409 by its reason; 410: register again.
+    /// 409: a conflict; 410: register again.
     pub async fn patch_topics(
         &self,
         broker: &BrokerIdentity,

@@ -1,4 +1,4 @@
-//! The task that keeps a lease: it sends what `lease.rs` decides, in tokio's time.
+//! The task that keeps a lease: it sends what `lease/state.rs` decides.
 
 use std::future::pending;
 use std::pin::pin;
@@ -247,7 +247,7 @@ async fn perform(
         Outgoing::Patch(patch) => Ok(client.patch_topics(broker, patch).await?.map(Reply::Patched)),
         Outgoing::Unregister { claim, epoch } => {
             // A request without an epoch would also remove an older process that is alive. With `NO_EPOCH` it removes
-            // nobody. It fences off a late registration only if nobody is registered; otherwise that one has to expire.
+            // nobody. It fences off a late registration only if nobody is registered; otherwise the late one must expire.
             let unregister = |epoch| client.unregister(broker, Some(*claim), epoch);
             let mut answer = unregister(epoch.or(Some(NO_EPOCH))).await;
             if epoch.is_none()

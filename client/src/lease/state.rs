@@ -159,7 +159,7 @@ impl Lease {
         }
     }
 
-    /// Whether the incarnation of [`Step::RaiseIncarnation`] was stored. If not, the broker registers under the old one and
+    /// Records whether [`Step::RaiseIncarnation`] has succeeded. If not, the broker registers under the old one and
     /// is refused again.
     pub(crate) fn incarnation_stored(&mut self, is_stored: bool) {
         if let Some(incarnation) = self.raise_to.take()

@@ -158,7 +158,7 @@ pub(super) async fn check_and_answer<B, F: Future<Output: IntoResponse>>(
     response
 }
 
-/// Holds a request back while a new replica has only the beginning of the log. If the replica has no data at all,
+/// Holds a request back until a new replica has caught up for the first time. If the replica has no data at all,
 /// the request does not wait, and its handler reports that.
 async fn caught_up(api: &ApiState, deadline: Deadline) -> HttpResult<Deadline> {
     let service = &api.service;

@@ -1,6 +1,6 @@
 //! The request that a handler gets: who sends it, whether that is allowed, and how its path, parameters and body are read.
 //!
-//! Only [`ApiRequest::admit`] makes one, and it takes the role that the call needs. So a handler without a role does not
+//! Only [`ApiRequest::admit`] builds it, and it takes the role that the call needs. So a handler without a role does not
 //! compile. The shortcut in `entry.rs` admits its sender in the same way.
 
 use std::sync::Arc;
@@ -44,7 +44,7 @@ pub(super) type CallerRequest<P = ()> = ApiRequest<P, AdmittedCaller>;
 
 /// The decoded variables of a path.
 pub(super) trait PathVariables: DeserializeOwned + Send + 'static {
-    /// The broker that requests to this path speak for.
+    /// Returns the broker that this path names.
     fn broker(&self) -> Checked<Option<BrokerKey>> {
         Ok(None)
     }
@@ -75,7 +75,7 @@ impl<P: PathVariables, S: RequestSender> ApiRequest<P, S> {
         let path = Path::<P>::from_request_parts(&mut parts, &api).await;
         let Path(path) =
             path.map_err(|_| ServiceError::invalid("path", "percent-encoded UTF-8"))?;
-        // The middleware puts it there. A route without the middleware must not be served.
+        // The middleware sets the deadline. A route without the middleware must not be served.
         let deadline: Deadline = parts.extensions.get().copied().ok_or(HttpError::NoSuchPath)?;
         let connection = ClientConnection::of(&parts.extensions);
         let route = parts.extensions.get().map_or("", MatchedPath::as_str);

@@ -187,7 +187,7 @@ impl ServedConnection {
     }
 
     /// Returns when the connection has been idle for `idle_max`: the peer sends no request, or does not complete its
-    /// head. It looks once in this time, so it may return after twice as long. Setting a timer for each request, as
+    /// head. It checks once per `idle_max`, so it may take twice as long. Setting a timer for each request, as
     /// hyper does, would make local reads noticeably slower.
     async fn idle(&self, idle_max: Duration) {
         loop {

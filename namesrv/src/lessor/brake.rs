@@ -16,7 +16,7 @@ use crate::routes::command::BrokerKey;
 struct RecentRemoval {
     /// It counts for one ttl, until this time.
     until: Instant,
-    /// Whether it counts as expired. False if it unregistered or was deposed, or another broker took its address.
+    /// Whether it expired. Other causes are unregistration, a new master, and reuse of its address.
     is_expiry: bool,
 }
 
@@ -50,7 +50,7 @@ pub(super) enum BrakeVerdict {
     Holds(MissingShare),
     /// It has just released itself, because its maximum hold time has passed.
     TimedOut(MissingShare),
-    /// Enough brokers are back. `was_released` is true if the brake had timed out or was released by an operator. The
+    /// Few enough brokers are missing. `was_released` is true if the brake had timed out or was released by an operator. The
     /// alarm is then not cleared, so that an operator can still see that the brake has timed out.
     Recovered { was_released: bool },
 }

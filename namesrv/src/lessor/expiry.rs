@@ -1,5 +1,5 @@
 //! Ends the leases of brokers that are silent (a scanner finds them) or whose process is gone ([`crate::liveness`]
-//! finds them). The expiry is a command in the log, and heartbeats wait for its outcome.
+//! finds them). The expiry is a log entry, and HTTP heartbeats wait for its outcome.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -20,7 +20,7 @@ use crate::machine::wall_clock_ms;
 use crate::routes::command::{BrokerKey, Expire, ExpiryCause, RouteCommand, RouteOutcome};
 
 /// The longest pause between two scans. A silent broker must be removed within ttl + 2 s (docs/GUARANTEES.md, claim 8).
-/// Two scans, their rounds and a commit must fit into these 2 s.
+/// Two pauses, two rounds and a commit must fit into these 2 s.
 const SCAN_INTERVAL_MAX: Duration = Duration::from_millis(800);
 
 /// One scan or inquiry proposes at most this many expiries at once. Further expiries wait for their turn, but their leases

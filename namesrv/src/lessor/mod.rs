@@ -8,7 +8,7 @@
 //! | --- | --- |
 //! | a heartbeat waits for a new read-index round, and is then checked against tables that have reached the round's index | [`Lessor::heartbeat`] |
 //! | a new term, or a long gap between rounds, restarts each lease's ttl | [`Lessor::note_round`], [`leases`] |
-//! | nothing is acknowledged while an expiry is being decided | [`Lessor::renew`], [`expiry`] |
+//! | no lease is renewed while its expiry is being decided | [`Lessor::renew`], [`expiry`] |
 //! | an expiry needs a confirmed round; a silent broker must be overdue in two consecutive scans | [`expiry`] |
 //!
 //! `brake` stops expiries when too many brokers are missing at once.
@@ -99,7 +99,7 @@ impl Lessor {
     /// the tables of that moment hold the registration.
     ///
     /// # Errors
-    /// Fails if the tables refuse the heartbeat, or if no quorum answers in time.
+    /// Fails if the tables refuse the heartbeat, no quorum confirms this leader, or an expiry stays undecided.
     pub(crate) async fn heartbeat(
         &self,
         heartbeat: &Heartbeat,
@@ -158,7 +158,7 @@ impl Lessor {
     }
 
     /// Renews the lease of a registration that the leader has found unchanged. Returns `None` if the caller must compare
-    /// it again: the tables or the leadership have changed since, or an expiry had to be waited for.
+    /// it again: the tables or the leadership have changed since, or this call waited for an expiry.
     ///
     /// # Errors
     /// The expiry of the lease was not decided in time.
@@ -227,7 +227,7 @@ impl Lessor {
                     return Err(ServiceError::unknown("written, but the lease has ended since"));
                 };
                 let ttl = ttl_of(live.lease_ttl_ms);
-                // A later epoch means that a newer process has registered after this write.
+                // A later epoch means that the broker has registered anew after this write.
                 if live.epoch > epoch || state.leases.renew(key, epoch, ttl, Instant::now()) {
                     return Ok(());
                 }

@@ -93,7 +93,7 @@ impl RouteCache {
         Some((encoded.modified, encoded.get(form)?))
     }
 
-    /// Notes that the cached route is still current at index `applied`, if it is the version of index `modified`.
+    /// Notes that the cached route is still current at index `applied`, if it was last changed at `modified`.
     fn set_checked(&self, topic: &str, modified: Index, applied: Index) {
         if let Some(encoded) = self.read().by_topic.get(topic)
             && encoded.modified == modified

@@ -74,7 +74,7 @@ pub(crate) struct RouteAnswers {
     pub(crate) routes: Vec<Option<Bytes>>,
     /// The index of the last change of any of them. For a deleted topic, the index of the deletion counts. A replica
     /// forgets deletions below a certain index, the floor. For a topic that does not exist and has no remembered
-    /// deletion, the floor counts.
+    /// deletion, it is the floor.
     pub(crate) modified: Index,
     pub(crate) freshness: Freshness,
 }

@@ -38,7 +38,7 @@ impl NameService {
     ///
     /// # Errors
     /// The tables refuse the write, or the deadline passes.
-    pub(crate) async fn register_on_leader(
+    pub(crate) async fn lead_registration(
         &self,
         caller: &Caller,
         register: &Register,

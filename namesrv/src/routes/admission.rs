@@ -76,7 +76,7 @@ impl Registration {
 }
 
 impl DataVersion {
-    /// Whether this version is certainly older than `other`. Different state versions decide alone. If they are equal,
+    /// Whether this version is certainly older than `other`. State versions are compared first. If they are equal,
     /// this version is older only if its counter or its timestamp is lower, and neither is higher. Both are compared
     /// because a lost disk resets the counter, and a clock can be set back.
     pub(crate) fn is_older_than(&self, other: &Self) -> bool {
@@ -88,7 +88,7 @@ impl DataVersion {
 }
 
 impl RouteTables {
-    /// Decides about a registration. If it has a base, it holds only what differs; otherwise its whole content.
+    /// Decides about a registration. With a base, `register` holds only the difference; otherwise everything.
     pub fn admit<'a>(&self, register: &'a Register) -> Admission<'a> {
         at_once(self.admit_in_steps(register, &mut Pace::default()))
     }
@@ -235,7 +235,7 @@ impl RouteTables {
         Ok(true)
     }
 
-    /// Returns the live registration that a heartbeat, a patch or an expiry means.
+    /// Returns the live registration that a heartbeat, patch or expiry refers to.
     ///
     /// # Errors
     /// The broker is not registered, a newer process has registered, or `epoch` is not the current epoch.

@@ -60,7 +60,7 @@ pub(crate) use self::topics::WRITE;
 
 #[cfg(feature = "fake-log")]
 pub use self::pace::hashes;
-/// What the tests of the tables use, beside [`RouteTables`]. `namesrv/tests/routes_model` compares the tables with a
+/// What tests and checkers use, beside [`RouteTables`]. `namesrv/tests/routes_model` compares the tables with a
 /// model that shares no code with them.
 pub use self::{
     admission::Admission,

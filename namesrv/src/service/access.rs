@@ -105,7 +105,7 @@ impl AccessControl {
     /// mode this costs one look at the mode.
     ///
     /// # Errors
-    /// It may not, and the rules are enforced.
+    /// The enforced rules forbid the call.
     pub(crate) fn check(
         &self,
         identity: &Identity,
@@ -144,7 +144,7 @@ impl AccessControl {
     /// Checks a call again on the leader. It records no refusal, because the replica that took the call does that.
     ///
     /// # Errors
-    /// It may not, and the rules are enforced.
+    /// The enforced rules forbid the call.
     pub(super) fn judge(&self, caller: &Caller, need: &Need<'_>) -> Result<(), ServiceError> {
         let judged = self.published.peek().tables.admit_caller(&caller.identity, need);
         judged.map_err(|denial| refusal(&caller.identity, need, &caller.call, &denial))
@@ -187,7 +187,7 @@ impl AccessControl {
     }
 }
 
-/// What somebody is told whose call is refused.
+/// Returns the error for a refused call.
 fn refusal(identity: &Identity, need: &Need<'_>, call: &str, denial: &Denial) -> ServiceError {
     match (need, identity) {
         // The replica's token is always enough for these.

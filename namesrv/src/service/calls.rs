@@ -1,5 +1,5 @@
 //! Both ends of each call: the method that an endpoint calls on any replica, and what the leader does with it. The leader
-//! judges the caller by its own tables, and never sends the call any further.
+//! judges the caller by its own tables, and never forwards the call.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use super::request::{Answer, RenewalWithIdentity, Request};
 use super::upgrade::SUPPORTED_VERSION;
 use super::{NameService, planted};
 use crate::access::{ACCESS_VERSION, AccessChange, AccessMode, AccessRole, Caller, Identity, Need};
-use crate::alarms::{CERTIFICATE_ENDS, MASS_EXPIRY, SECRETS_KEY};
+use crate::alarms::{MASS_EXPIRY, check_releasable};
 use crate::answers::{
     Alarm, Compared, Heartbeat, ModeChange, Patched, Registered, Renewed, StockRenewal,
     StockRenewalAnswer, UpgradeFinished, Written,
@@ -24,7 +24,7 @@ use crate::routes::command::{
 };
 use crate::topics::pending::PENDING_TOPICS;
 
-/// A caller that was admitted for one call, by [`NameService::admit`]. It has a method for each kind of request.
+/// A caller that was admitted for one call, by [`NameService::admit`]. Its methods make the requests.
 /// Clones are cheap.
 #[derive(Clone)]
 pub(crate) struct AdmittedCaller {
@@ -200,11 +200,11 @@ impl NameService {
             Request::Register(register) => {
                 let is_callable = self.callable_host(&register).is_some();
                 let compared =
-                    self.register_on_leader(caller, &register, None, is_callable, deadline);
+                    self.lead_registration(caller, &register, None, is_callable, deadline);
                 compared.await?.registered.into()
             }
             Request::RegisterStock { register, former } => {
-                self.register_on_leader(caller, &register, former, true, deadline).await?.into()
+                self.lead_registration(caller, &register, former, true, deadline).await?.into()
             }
             Request::Patch(patch) => self.lead_patch(caller, &patch, deadline).await?.into(),
             Request::Heartbeat(heartbeat) => {
@@ -298,12 +298,8 @@ impl NameService {
             Request::ReleaseAlarm(kind) => {
                 let is_released = match &*kind {
                     MASS_EXPIRY => self.lessor.release_brake(),
-                    // These are raised once, so a release would hide the problem for good.
-                    CERTIFICATE_ENDS | SECRETS_KEY if self.alarms.stands(&kind) => {
-                        let why = format!("the alarm {kind} ends only when its cause is repaired");
-                        return Err(Unavailable::Refused(why).into());
-                    }
-                    kind => self.alarms.clear(kind),
+                    kind if !self.alarms.stands(kind) => false,
+                    kind => check_releasable(kind).map(|()| self.alarms.clear(kind))?,
                 };
                 if !is_released {
                     return Err(ServiceError::NotFound(Missing::Alarm(kind)));

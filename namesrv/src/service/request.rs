@@ -58,7 +58,7 @@ pub(crate) enum Request {
     Alarms,
     /// An operator has seen an alarm. Releasing the mass-expiry alarm also releases the brake.
     ReleaseAlarm(String),
-    /// Registers a stock broker; `NameService::register_on_leader` explains `former`.
+    /// Registers a stock broker; `NameService::lead_registration` explains `former`.
     RegisterStock { register: Register, former: Option<Index> },
     /// Renews each of these leases, if the broker's registration is unchanged.
     RenewUnchanged(Vec<StockRenewal>),
@@ -91,7 +91,7 @@ pub(crate) enum Request {
     /// Asks for the highest version of the cluster that a replica supports. Every replica answers this and the next one
     /// for itself.
     SupportedVersion,
-    /// Asks for what a replica alone knows of access control. `forget`: it forgets the calls that it answers.
+    /// Asks for what a replica alone knows of access control. `forget` clears the refusals that it reports.
     ReplicaAccess { forget: bool },
     /// Drains a broker name for this many milliseconds and for this reason, or ends its drain.
     SetDrain { broker: BrokerName, begin: Option<(u64, String)>, force: bool },

@@ -69,7 +69,7 @@ pub(crate) struct Topics {
     client: Client,
     published: Arc<PublishedTables>,
     locks: KeyedLocks<Topic>,
-    /// Brokers' writes share this lock. A deletion takes it to wait for those that have begun; new ones wait meanwhile.
+    /// Brokers' writes hold the read lock. A deletion takes the write lock, so it waits for them and blocks new ones.
     broker_writes: RwLock<()>,
     /// For each broker that is being told of a change of a topic: whether the topic is accepted in its registrations.
     /// This takes precedence over the pending row.
@@ -91,7 +91,7 @@ enum TopicOverride {
 }
 
 impl NameService {
-    /// Begins a write from which deleted topics are left out. No deletion can come between that check and the log entry,
+    /// Call this before checking a write for deleted topics. No deletion can come between that check and the log entry,
     /// if the write is proposed in the returned term and while the guard is held.
     pub(crate) async fn hold_off_deletions(
         &self,

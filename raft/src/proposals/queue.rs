@@ -1,4 +1,4 @@
-//! A command waits in this form in the queue for the next batch.
+//! These types form the queue of proposals.
 
 use openraft::raft::WriteResult;
 use tokio::sync::oneshot;

@@ -82,7 +82,7 @@ impl Drop for QueueTicket {
 
 impl<C: Clone> ConnectionRequests<C> {
     /// Queues a request of this broker on this connection. `former` returns the epoch that earlier connections have
-    /// renewed last; `NameService::register_on_leader` says what it is for.
+    /// renewed last; `NameService::lead_registration` says what it is for.
     ///
     /// # Errors
     /// There are too many brokers on this connection.
