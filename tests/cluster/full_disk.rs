@@ -72,5 +72,6 @@ async fn a_replica_whose_disk_was_full_comes_back_with_all_that_was_acknowledged
         let found = cluster.read(full, &format!("/v1/kv/ns/key-{key}")).await;
         assert_eq!(found.status, 200, "key-{key}: {}", found.text());
     }
-    until("its vote counts again", || cluster.status(full)).await;
+    cluster.kill(cluster.ids()[1]);
+    until("its vote counts again", || client.put_kv("ns", "last", "v", None)).await;
 }

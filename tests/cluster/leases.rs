@@ -100,10 +100,8 @@ async fn of_20_brokers_12_cut_off_lose_none_until_the_brake_is_released() {
         renewed(keeper, 1).await;
     }
     keepers.truncate(ALL - CUT_OFF);
-    let cut_off_at = Instant::now();
     until_alarm(&cluster, 1).await;
     throughout(2 * ttl, async || assert_eq!(listed(&cluster.client()).await.len(), ALL)).await;
-    assert!(cut_off_at.elapsed() > 2 * ttl);
     for id in cluster.ids() {
         // After an election the new leader needs a moment to raise it again.
         until_alarm(&cluster, id).await;

@@ -43,7 +43,12 @@ impl fmt::Display for Report {
         }
         if !self.violations.is_empty() {
             let command = "cargo test --workspace --test simulation seeds -- --nocapture";
-            write!(formatter, "\n  again: {SEED}={} {command}", self.seed)?;
+            let access = if crate::access::is_enforced(self.seed) { "enforced" } else { "open" };
+            write!(
+                formatter,
+                "\n  again: SIGNPOST_ACCESS={access} {SEED}={} {command}",
+                self.seed
+            )?;
         }
         Ok(())
     }

@@ -231,5 +231,6 @@ fn range() -> Range<u64> {
     };
     let ends =
         text.split_once("..").and_then(|(from, to)| Some(from.parse().ok()?..to.parse().ok()?));
-    ends.unwrap_or_else(|| panic!("{SEEDS}: expected FROM..TO, not {text:?}"))
+    let ends = ends.filter(|seeds: &Range<u64>| !seeds.is_empty());
+    ends.unwrap_or_else(|| panic!("{SEEDS}: expected FROM..TO with FROM < TO, not {text:?}"))
 }
