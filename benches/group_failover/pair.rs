@@ -127,7 +127,7 @@ impl Pair {
                 (Case::Killed | Case::WithLeader, None) => ours.expect("it runs").kill(),
                 (Case::Stopped, Some(stock)) => stock.stop().await,
                 (Case::Stopped, None) => ours.expect("it runs").stop().await,
-                (Case::Frozen | Case::Frozen3s, Some(stock)) => stock.pause().await,
+                (Case::Frozen | Case::Frozen3s, Some(stock)) => stock.process().pause().await,
                 (Case::Frozen | Case::Frozen3s, None) => ours.expect("it runs").pause().await,
             }
         };
@@ -152,7 +152,7 @@ impl Pair {
             self.heard_at = Instant::now() + HEARD_WITHIN;
         }
         match (case, self.stock_brokers.get_mut(master)) {
-            (Case::Frozen | Case::Frozen3s, Some(stock)) => stock.resume(),
+            (Case::Frozen | Case::Frozen3s, Some(stock)) => stock.process().resume(),
             (Case::Frozen | Case::Frozen3s, None) => {
                 self.our_brokers.get_mut(&master).expect("it runs").resume();
             }

@@ -80,12 +80,8 @@ fn judge(data: &Path, acknowledged: &Acknowledged) {
     assert!(!recovery.rebuilt, "the checkpoint does not fit");
     let found = store.reader().contents().unwrap();
     let bare = tempfile::tempdir().unwrap();
-    let log = bare.path().join("commitlog");
-    std::fs::create_dir(&log).unwrap();
-    for entry in std::fs::read_dir(data.join("commitlog")).unwrap() {
-        let entry = entry.unwrap();
-        std::fs::copy(entry.path(), log.join(entry.file_name())).unwrap();
-    }
+    let copied = Command::new("cp").arg("-a").arg(data.join("commitlog")).arg(bare.path()).status();
+    assert!(copied.unwrap().success());
     let (rebuilt, how) = Store::open(bare.path(), options).unwrap();
     assert!(how.rebuilt);
     assert!(rebuilt.reader().contents().unwrap() == found, "not what a rebuild gives");

@@ -50,9 +50,9 @@ pub(crate) fn count(run: &Run) -> Counters {
         one.is_linearizable_read() && one.answer().is_some_and(|answer| answer.at_follower)
     };
     let kills = [Kind::KillLeader, Kind::KillMajority, Kind::RegisterStorm];
-    let stock_killed = || lifetimes.iter().filter_map(|life| life.ended);
+    let stock_killed = || lifetimes.iter().filter_map(|life| life.ended).map(|(at, _)| at);
     let away = [Kind::KillFollower, Kind::Starve, Kind::LongAway];
-    let while_away = stock_killed().filter(|(at, _)| faults(&away, &|one| one.covers(*at)) > 0);
+    let while_away = stock_killed().filter(|&at| faults(&away, &|one| one.overlaps(at, at)) > 0);
     let intruders_refused = calls(|one| one.is_by_intruder() && one.is_denied());
     let counts = [
         ("faults", done.len() as u64),

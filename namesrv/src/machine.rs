@@ -9,7 +9,7 @@ use std::time::SystemTime;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use signpost_raft::blocking::drop_in_background;
-use signpost_raft::machine::{Index, Machine, NodeId, Section, TakesLong};
+use signpost_raft::machine::{Index, Machine, NodeId, Section, SectionIter, TakesLong};
 use tokio::sync::watch;
 
 use crate::answers::milliseconds;
@@ -173,11 +173,7 @@ impl Machine for RouteMachine {
         Box::new(self.tables.sections())
     }
 
-    fn restore(
-        &mut self,
-        index: Index,
-        sections: &mut dyn Iterator<Item = Section>,
-    ) -> Result<(), String> {
+    fn restore(&mut self, index: Index, sections: SectionIter<'_>) -> Result<(), String> {
         planted::restore(&mut self.tables, index, sections)
     }
 }

@@ -25,6 +25,7 @@ pub(crate) struct LostLeader {
 }
 
 /// What this replica has heard of its leader.
+#[derive(Default)]
 pub(crate) struct LeaderContact {
     state: Mutex<ContactState>,
     lost: watch::Sender<Option<LostLeader>>,
@@ -44,12 +45,7 @@ struct ContactState {
 
 impl LeaderContact {
     pub(crate) fn new(silence_max: Duration) -> LeaderContact {
-        LeaderContact {
-            state: Mutex::default(),
-            lost: watch::Sender::new(None),
-            heard_again: Notify::new(),
-            silence_max,
-        }
+        LeaderContact { silence_max, ..LeaderContact::default() }
     }
 
     /// Notes a new connection of this process, over which a leader may be heard.

@@ -18,6 +18,9 @@ pub type NodeId = u64;
 /// A part of a snapshot, of limited size. Only the machine knows its content.
 pub type Section = Vec<u8>;
 
+/// The sections of a snapshot that is being restored, in their order.
+pub type SectionIter<'a> = &'a mut dyn Iterator<Item = Section>;
+
 /// The size of the largest [`Section`].
 pub const SECTION_BYTES_MAX: usize = 8 * 1024 * 1024;
 
@@ -73,9 +76,5 @@ pub trait Machine: Send + Sync + 'static {
     ///
     /// # Errors
     /// What is wrong. The replica then stops, because its tables cannot be trusted.
-    fn restore(
-        &mut self,
-        index: Index,
-        sections: &mut dyn Iterator<Item = Section>,
-    ) -> Result<(), String>;
+    fn restore(&mut self, index: Index, sections: SectionIter<'_>) -> Result<(), String>;
 }

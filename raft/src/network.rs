@@ -44,30 +44,26 @@ pub struct Tcp;
 
 impl Network for Tcp {
     fn dial<'a>(&'a self, address: &'a str) -> NetworkFuture<'a, Box<dyn Stream>> {
-        Box::pin(async move {
-            let stream = TcpStream::connect(address).await?;
-            prepare(&stream)?;
-            Ok(Box::new(stream) as Box<dyn Stream>)
-        })
+        Box::pin(async move { prepare(TcpStream::connect(address).await?) })
     }
 }
 
 /// Has the kernel send small messages at once, and close a connection whose other end has vanished.
-fn prepare(stream: &TcpStream) -> io::Result<()> {
+fn prepare(stream: TcpStream) -> io::Result<Box<dyn Stream>> {
     stream.set_nodelay(true)?;
     let keepalive = TcpKeepalive::new()
         .with_time(Duration::from_secs(30))
         .with_interval(Duration::from_secs(10))
         .with_retries(3);
-    SockRef::from(stream).set_tcp_keepalive(&keepalive)
+    SockRef::from(&stream).set_tcp_keepalive(&keepalive)?;
+    Ok(Box::new(stream))
 }
 
 impl Listener for TcpListener {
     fn accept(&mut self) -> NetworkFuture<'_, (Box<dyn Stream>, SocketAddr)> {
         Box::pin(async move {
             let (stream, from) = TcpListener::accept(self).await?;
-            prepare(&stream)?;
-            Ok((Box::new(stream) as Box<dyn Stream>, from))
+            Ok((prepare(stream)?, from))
         })
     }
 }

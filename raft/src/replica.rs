@@ -9,14 +9,9 @@ use tokio::sync::{Mutex, Semaphore, SetOnce, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::bootstrap;
-use crate::compaction;
 use crate::config::Config;
 use crate::contact::LeaderContact;
 use crate::disk::Disk;
-use crate::failover;
-use crate::leadership;
-use crate::lifecycle;
 use crate::machine::{Machine, TakesLong};
 use crate::network::{Listener, Network};
 use crate::peer::calls::PeerCalls;
@@ -28,12 +23,8 @@ use crate::peer::refusals::RefusalLog;
 use crate::peer::rpc::PeerClients;
 use crate::peer::server;
 use crate::peer::version::ProcessId;
-use crate::planted;
-use crate::proposals;
 pub use crate::proposals::{Applied, ProposeError};
 use crate::reach::{Reachability, ping};
-use crate::relocation;
-use crate::rounds;
 pub use crate::running::RunningReplica;
 use crate::shared::Core;
 pub use crate::status::types::StopReason;
@@ -45,6 +36,9 @@ pub use crate::store::log::LogCounters;
 use crate::store::machine::MachineStore;
 use crate::store::planted::{PlantedLog, PlantedMachine};
 use crate::types::{Runtime, TypeConfig};
+use crate::{
+    bootstrap, compaction, failover, leadership, lifecycle, planted, proposals, relocation, rounds,
+};
 
 /// A replica of a machine. All clones are the same replica.
 ///

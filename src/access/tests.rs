@@ -33,10 +33,6 @@ impl Stage {
         self.dir.path().join(name)
     }
 
-    fn read(&self, name: &str) -> String {
-        std::fs::read_to_string(self.file(name)).expect(name)
-    }
-
     /// Runs a command, whose requests get these answers.
     async fn run(&self, line: &str, answers: &[(u16, Value)]) -> Result<u8, Failure> {
         let answers = answers.iter().map(|(status, body)| Scripted {
@@ -86,7 +82,7 @@ async fn a_token_is_made_here_and_only_its_hash_is_sent() {
     let answers = [status(&[]), written(), added()];
     let ended = stage.run("add ci/1 --role admin --out DIR/ci", &answers).await;
     assert_eq!(ended, Ok(OK));
-    let token = stage.read("ci");
+    let token = std::fs::read_to_string(stage.file("ci")).expect("written");
     assert_eq!(token.trim().len(), 64);
     let request = stage.last();
     assert_eq!(request.path, "/v1/access/credentials/ci%2F1/proofs");

@@ -6,16 +6,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
-use chrono::Utc;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use signpost_client::types::Route;
 use signpost_client::{Client as Names, ReadMode};
+use signpost_mq::StartFrom;
 use signpost_remoting::body::heartbeat::{SUBSCRIBE_ALL, TAG};
 use signpost_remoting::broker::OffsetResponseHeader;
-use signpost_remoting::message::{QUEUES_MAX, StoredMessage, TOOLS_GROUP, properties};
+use signpost_remoting::message::{QUEUES_MAX, StoredMessage, TOOLS_GROUP, properties, unix_ms};
 use signpost_remoting::pull::{PullHeader, PullResponse, sys_flag};
 use signpost_remoting::response::{
     PULL_NOT_FOUND, PULL_OFFSET_MOVED, PULL_RETRY_IMMEDIATELY, SUCCESS,
@@ -64,14 +64,6 @@ pub(super) fn readable(topic: &str, route: &Route) -> Vec<Queue> {
     queues
 }
 
-#[derive(Debug, Clone, Copy)]
-pub(super) enum Place {
-    First,
-    End,
-    /// The first message that was stored at this time, in ms since 1970, or later.
-    Time(i64),
-}
-
 /// What is known of the master of a broker that is followed.
 #[derive(Default)]
 struct Master {
@@ -98,9 +90,9 @@ impl QueueReader {
     }
 
     async fn read_queue(&self, queue: &Queue) -> Result<(), Failure> {
-        let end = self.offset(queue, Place::End).await?;
+        let end = self.offset(queue, StartFrom::Last).await?;
         let mut offset = match self.from {
-            StartAt::Earliest => self.offset(queue, Place::First).await?,
+            StartAt::Earliest => self.offset(queue, StartFrom::First).await?,
             StartAt::Latest => end,
         };
         while offset < end && !self.messages.is_closed() {
@@ -123,8 +115,8 @@ impl QueueReader {
         let (mut known, mut reading) = (BTreeSet::new(), JoinSet::new());
         // With `--from latest`, a queue that is found later is read from the time at which this command started.
         let (mut begin, later) = match self.from {
-            StartAt::Earliest => (Place::First, Place::First),
-            StartAt::Latest => (Place::End, Place::Time(Utc::now().timestamp_millis())),
+            StartAt::Earliest => (StartFrom::First, StartFrom::First),
+            StartAt::Latest => (StartFrom::Last, StartFrom::Time(SystemTime::now())),
         };
         loop {
             for queue in queues.drain(..) {
@@ -146,9 +138,9 @@ impl QueueReader {
         }
     }
 
-    async fn follow_queue(self, mut queue: Queue, master: Arc<Mutex<Master>>, begin: Place) {
+    async fn follow_queue(self, mut queue: Queue, master: Arc<Mutex<Master>>, begin: StartFrom) {
         let (mut offset, mut has_failed) = (None, false);
-        let oldest_ms = if let Place::Time(ms) = begin { ms } else { i64::MIN };
+        let oldest_ms = if let StartFrom::Time(time) = begin { unix_ms(time) } else { i64::MIN };
         let swap_silent = |is_silent| std::mem::replace(&mut master.lock().is_silent, is_silent);
         while !self.messages.is_closed() {
             queue.address.clone_from(&master.lock().address);
@@ -222,13 +214,15 @@ impl QueueReader {
     }
 
     /// The offset of a place in the queue. For a time it may be that of the message before.
-    pub(super) async fn offset(&self, queue: &Queue, place: Place) -> Result<i64, Failure> {
+    pub(super) async fn offset(&self, queue: &Queue, place: StartFrom) -> Result<i64, Failure> {
         let Queue { topic, broker, id, .. } = queue;
         let ext = ExtFields::new().with("topic", topic).with("queueId", id).with("bname", broker);
         let (code, ext) = match place {
-            Place::First => (request::GET_MIN_OFFSET, ext),
-            Place::End => (request::GET_MAX_OFFSET, ext),
-            Place::Time(ms) => (request::SEARCH_OFFSET_BY_TIMESTAMP, ext.with("timestamp", ms)),
+            StartFrom::First => (request::GET_MIN_OFFSET, ext),
+            StartFrom::Last => (request::GET_MAX_OFFSET, ext),
+            StartFrom::Time(time) => {
+                (request::SEARCH_OFFSET_BY_TIMESTAMP, ext.with("timestamp", unix_ms(time)))
+            }
         };
         let read =
             |answer: RemotingCommand| Ok(OffsetResponseHeader::from_ext(&answer.ext)?.offset);

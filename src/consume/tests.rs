@@ -19,7 +19,7 @@ use tokio::time::timeout;
 use tokio_util::sync::DropGuard;
 
 use super::StartAt;
-use super::queue::{Place, Queue, QueueReader};
+use super::queue::{Queue, QueueReader};
 use super::shown::ShownMessage;
 
 /// The offset of the oldest message.
@@ -104,7 +104,8 @@ async fn a_queue_is_read_from_its_oldest_message_to_its_end() {
 #[tokio::test]
 async fn a_broker_that_refuses_is_named() {
     let (_broker, queue, _stop) = stage(&[]).await;
-    let failure = reader(StartAt::Earliest, None).0.offset(&queue, Place::Time(1)).await;
+    let place = signpost_mq::StartFrom::Time(std::time::UNIX_EPOCH);
+    let failure = reader(StartAt::Earliest, None).0.offset(&queue, place).await;
     let failure = failure.expect_err("refused").to_string();
     assert!(failure.contains("queue 2 of broker b") && failure.contains("answered 3"), "{failure}");
 }

@@ -69,7 +69,7 @@ async fn a_stock_pair_changes_its_master_and_a_kill_loses_nothing() {
         let ended = async {
             match cause {
                 "gone" => master.kill(),
-                "silent" => master.pause().await,
+                "silent" => master.process().pause().await,
                 "stopped" => master.stop().await,
                 _ => {
                     let other = before.members.iter().find(|one| Some(one.id) != before.master);
@@ -85,7 +85,7 @@ async fn a_stock_pair_changes_its_master_and_a_kill_loses_nothing() {
         assert_eq!(after.master_epoch, before.master_epoch + 1);
         match cause {
             "gone" | "stopped" => master.run().await,
-            "silent" => master.resume(),
+            "silent" => master.process().resume(),
             _ => {}
         }
         std::mem::swap(&mut master, &mut slave);

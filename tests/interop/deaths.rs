@@ -58,7 +58,7 @@ async fn dead_brokers_leave_and_live_ones_stay() {
     cluster.start_replica(down).await;
 
     let at = Instant::now();
-    frozen.pause().await;
+    frozen.process().pause().await;
     // Meanwhile followers end and return, and a replica is out of a live broker's reach.
     wire.cut();
     followers_come_and_go(&cluster).await;
@@ -68,7 +68,7 @@ async fn dead_brokers_leave_and_live_ones_stay() {
     // It had registered within the last ten seconds before.
     assert!(lasted >= TTL - REPEAT - COMMIT_MAX, "a lease ended early, after {lasted:?}");
     let at = Instant::now();
-    frozen.resume();
+    frozen.process().resume();
     shown(&servers, "frozen", &of([&frozen]), REPEAT + 2 * COMMIT_MAX).await;
     eprintln!("frozen: gone after {lasted:?}, back after {:?}", at.elapsed());
 
@@ -113,7 +113,7 @@ async fn behind_a_load_balancer_brokers_leave_when_they_are_gone_and_only_then()
         cluster.until_routed(&broker.name, true).await;
     }
     let froze = Instant::now();
-    frozen.pause().await;
+    frozen.process().pause().await;
     proxy.close_all().await;
     cluster.stay_routed(SPAN, &["killed", "killed-later", "stopped"]).await;
 

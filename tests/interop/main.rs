@@ -56,6 +56,6 @@ async fn stock_parts_are_fetched_and_our_classes_compile() {
         return;
     }
     for version in [Version::Four, Version::Five] {
-        assert_contains(&version.class_path().await, &[version.number()]);
+        assert_contains(&version.class_path().await, &[&version.to_string()]);
     }
 }

@@ -170,7 +170,7 @@ impl Applications {
     async fn move_to(&mut self, cluster: &Cluster, name_servers: &str) {
         let generation = self.former[0].len() + usize::from(!self.running.is_empty());
         let start = async |version: Version| {
-            let name = format!("app-{}", version.number().replace('.', "-"));
+            let name = format!("app-{version}").replace('.', "-");
             let instance = format!("{name}-{generation}");
             let options = PairOptions {
                 instance: Some(&instance),

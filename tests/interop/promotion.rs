@@ -30,7 +30,7 @@ async fn a_promoted_slave_takes_the_masters_place_at_one_index() {
     let states = Arc::<Mutex<States>>::default();
     let readers = cluster.http_servers().into_iter().map(|at| read(at, Arc::clone(&states)));
     let mut readers = JoinSet::from_iter(readers);
-    master.pause().await;
+    master.process().pause().await;
     slave.stop().await;
     slave.id = 0;
     slave.run().await;

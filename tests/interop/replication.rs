@@ -145,7 +145,7 @@ async fn logs_are_equal_after_each_has_been_the_master_and_has_cut_its_tail() {
 
     // What waits in the socket of a frozen slave is gone when it is killed.
     led_by(&cluster, ours.address, 2).await;
-    stock.pause().await;
+    stock.process().pause().await;
     let unanswered = done(&client, ours.address, send(TOPIC, "", "our tail"));
     assert!(tokio::join!(unanswered, holds(&ours.data_dir, "our tail")).0.is_err());
     ours.kill();

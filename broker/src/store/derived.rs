@@ -153,12 +153,8 @@ impl Derived {
             // It may have been deleted since.
             let Some(queue) = queue.filter(|queue| queue.written == *from) else { continue };
             queue.written += entries.len() as i64;
-            if queue.tail.len() == entries.len() {
-                // The memory is freed, too: there may be many queues, and each may once have needed much.
-                queue.tail = Vec::new();
-            } else {
-                queue.tail.drain(..entries.len());
-            }
+            // The memory is freed, too: there may be many queues, and each may once have needed much.
+            queue.tail = queue.tail.split_off(entries.len());
             queues.unwritten -= entries.len();
         }
         outcome

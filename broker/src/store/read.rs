@@ -251,14 +251,10 @@ impl Reader {
         let mut contents = Contents::default();
         for (topic, queue_id) in all {
             let bounds = self.stored_bounds(&topic, queue_id);
-            let (mut bytes, mut next) = (Vec::new(), bounds.min_offset);
-            while next < bounds.max_offset {
-                let entries = derived.entries(&topic, queue_id, next, SCAN_PIECE)?;
-                if entries.is_empty() {
-                    return Err(io::ErrorKind::NotFound.into());
-                }
-                entries.iter().for_each(|entry| entry.put(&mut bytes));
-                next += entries.len() as i64;
+            let mut bytes = Vec::new();
+            for offset in bounds.min_offset..bounds.max_offset {
+                let entry = derived.entry(&topic, queue_id, offset)?;
+                entry.ok_or(io::ErrorKind::NotFound)?.put(&mut bytes);
             }
             contents.queues.insert((topic, queue_id), (bounds, bytes));
         }

@@ -35,12 +35,8 @@ pub(crate) fn check(
     for record in faults.iter().filter(|record| record.kind.is_harmless()) {
         let Some(until) = record.ended else { continue };
         let from = record.began;
-        let disturbs = |other: &FaultRecord| {
-            !other.kind.is_harmless()
-                && other.began <= until
-                && other.ended.is_none_or(|ended| from <= ended + RECOVERY)
-        };
-        if faults.iter().any(disturbs) {
+        let mut harmful = faults.iter().filter(|other| !other.kind.is_harmless());
+        if harmful.any(|other| other.overlaps(from.saturating_sub(RECOVERY), until)) {
             continue;
         }
         found.judged += 1;
@@ -57,11 +53,8 @@ pub(crate) fn check(
             complain(format!("replica {} came to term {}", newer.node, newer.term));
         }
         let (gap, at) = longest_gap(&written, from, until);
-        let is_beside_large = faults.iter().any(|other| {
-            other.kind == FaultKind::LargeRegistration
-                && other.began <= at + gap
-                && other.ended.is_none_or(|ended| at <= ended)
-        });
+        let mut large = faults.iter().filter(|other| other.kind == FaultKind::LargeRegistration);
+        let is_beside_large = large.any(|other| other.overlaps(at, at + gap));
         let more_s = if is_beside_large { large_bytes / BYTES_PER_SECOND } else { 0 };
         if gap > GAP_MAX + Duration::from_secs(more_s) {
             complain(format!("no write went through for {gap:?} from {at:?} on"));

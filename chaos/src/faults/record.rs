@@ -32,9 +32,9 @@ impl FaultRecord {
         FaultRecord { kind, nodes, leader, began, ended: None, note, failed: false }
     }
 
-    /// Whether it went on at this moment.
-    pub(crate) fn covers(&self, moment: Duration) -> bool {
-        self.began <= moment && self.ended.is_none_or(|ended| moment <= ended)
+    /// Whether it went on at some moment from `from` to `until`, both included.
+    pub(crate) fn overlaps(&self, from: Duration, until: Duration) -> bool {
+        self.began <= until && self.ended.is_none_or(|ended| from <= ended)
     }
 
     /// Whether the leader of its beginning is among the replicas concerned.

@@ -50,16 +50,11 @@ pub(super) fn delete(Admitted { shared, caller, request, .. }: Admitted<'_>) -> 
 pub(super) fn get(tables: &RouteTables, request: &RemotingCommand) -> RemotingCommand {
     let field = |name: &str| request.ext.get(name).unwrap_or("null");
     let (namespace, key) = (field("namespace"), field("key"));
-    match tables.kv(namespace, key) {
-        Some(row) => {
-            let value = Some(row.value.to_string());
-            done().with_ext(GetKvConfigResponseHeader { value }.to_ext())
-        }
-        None => {
-            let (namespace, key) = (namespace.to_owned(), key.to_owned());
-            failed(&ServiceError::NotFound(Missing::KvKey { namespace, key }))
-        }
-    }
+    let Some(row) = tables.kv(namespace, key) else {
+        let (namespace, key) = (namespace.to_owned(), key.to_owned());
+        return failed(&ServiceError::NotFound(Missing::KvKey { namespace, key }));
+    };
+    done().with_ext(GetKvConfigResponseHeader { value: Some(row.value.to_string()) }.to_ext())
 }
 
 /// Handles GET_KVLIST_BY_NAMESPACE (219).

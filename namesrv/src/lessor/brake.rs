@@ -124,27 +124,22 @@ impl Brake {
 
     /// Decides whether brokers may be removed.
     pub(super) fn judge(&mut self, leases: &Leases, now: Instant) -> BrakeVerdict {
+        use BrakeState::{Armed, Holding, Released};
         let count = self.count(leases, now);
         let exceeded = count.missing >= self.config.missing_min
             && count.missing as f64 > self.config.share * count.registered as f64;
-        match self.state {
-            BrakeState::Armed if exceeded => {
-                self.state = BrakeState::Holding { since: now };
-                BrakeVerdict::Engaged(count)
+        let (next, verdict) = match self.state {
+            Armed if exceeded => (Holding { since: now }, BrakeVerdict::Engaged(count)),
+            Holding { .. } if !exceeded => (Armed, BrakeVerdict::Recovered { was_released: false }),
+            Holding { since } if since + self.config.hold <= now => {
+                (Released, BrakeVerdict::TimedOut(count))
             }
-            BrakeState::Armed => BrakeVerdict::Allowed,
-            BrakeState::Holding { .. } | BrakeState::Released if !exceeded => {
-                let was_released = self.state == BrakeState::Released;
-                self.state = BrakeState::Armed;
-                BrakeVerdict::Recovered { was_released }
-            }
-            BrakeState::Holding { since } if since + self.config.hold <= now => {
-                self.state = BrakeState::Released;
-                BrakeVerdict::TimedOut(count)
-            }
-            BrakeState::Holding { .. } => BrakeVerdict::Holds(count),
-            BrakeState::Released => BrakeVerdict::Allowed,
-        }
+            Holding { .. } => (self.state, BrakeVerdict::Holds(count)),
+            Released if !exceeded => (Armed, BrakeVerdict::Recovered { was_released: true }),
+            Armed | Released => (self.state, BrakeVerdict::Allowed),
+        };
+        self.state = next;
+        verdict
     }
 
     /// Releases the brake, after an operator has confirmed that the missing brokers have really ended. Returns false if

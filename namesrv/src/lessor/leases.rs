@@ -74,6 +74,12 @@ pub(super) struct Leases {
 }
 
 impl Lease {
+    /// A live lease with its full ttl.
+    fn new(epoch: Index, ttl: Duration, now: Instant) -> Self {
+        let state = LeaseState::Live;
+        Self { epoch, ttl, deadline: now + ttl, suspected: false, process_ended: false, state }
+    }
+
     /// Gives it its full ttl again.
     fn restart(&mut self, now: Instant) {
         self.deadline = now + self.ttl;
@@ -82,9 +88,7 @@ impl Lease {
 
     /// Gives the lease its full ttl in a new term, because this replica does not know when it was last renewed.
     fn begin_term(&mut self, now: Instant) {
-        self.process_ended = false;
-        self.state = LeaseState::Live;
-        self.restart(now);
+        *self = Self::new(self.epoch, self.ttl, now);
     }
 }
 
@@ -162,15 +166,7 @@ impl Leases {
         if self.by_key.get(key).is_some_and(|lease| lease.epoch > epoch) {
             return;
         }
-        let lease = Lease {
-            epoch,
-            ttl,
-            deadline: now + ttl,
-            suspected: false,
-            process_ended: false,
-            state: LeaseState::Live,
-        };
-        self.by_key.insert(key.clone(), lease);
+        self.by_key.insert(key.clone(), Lease::new(epoch, ttl, now));
     }
 
     /// Renews the lease of a registration that the route tables hold. A registration without a lease gets one. Returns
@@ -183,14 +179,8 @@ impl Leases {
         now: Instant,
     ) -> bool {
         match self.by_key.get_mut(key) {
-            Some(lease) if lease.epoch == epoch => {
-                if lease.state != LeaseState::Live {
-                    return false;
-                }
-                lease.ttl = ttl;
-                lease.process_ended = false;
-                lease.restart(now);
-            }
+            Some(lease) if lease.epoch == epoch && lease.state != LeaseState::Live => return false,
+            Some(lease) if lease.epoch == epoch => *lease = Lease::new(epoch, ttl, now),
             _ => self.grant(key, epoch, ttl, now),
         }
         true

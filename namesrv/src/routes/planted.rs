@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use signpost_raft::machine::{Index, Section};
+use signpost_raft::machine::{Index, SectionIter};
 use signpost_raft::planted::{Bug, planted};
 
 use super::command::RouteCommand;
@@ -51,7 +51,7 @@ pub(super) fn command(tables: &RouteTables, mut command: RouteCommand) -> RouteC
 pub(crate) fn restore(
     tables: &mut RouteTables,
     index: Index,
-    sections: &mut dyn Iterator<Item = Section>,
+    sections: SectionIter<'_>,
 ) -> Result<(), String> {
     tables.restore(index, sections)?;
     if planted(Bug::SnapshotDropsEpoch) {

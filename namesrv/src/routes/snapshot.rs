@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use signpost_raft::codec;
-use signpost_raft::machine::{Index, SECTION_BYTES_MAX, Section};
+use signpost_raft::machine::{Index, SECTION_BYTES_MAX, Section, SectionIter};
 
 use super::command::BrokerKey;
 use super::history::{Event, History};
@@ -69,11 +69,7 @@ impl RouteTables {
     ///
     /// # Errors
     /// A sentence that says what is wrong with the sections. The tables are then as they were.
-    pub fn restore(
-        &mut self,
-        index: Index,
-        sections: &mut dyn Iterator<Item = Section>,
-    ) -> Result<(), String> {
+    pub fn restore(&mut self, index: Index, sections: SectionIter<'_>) -> Result<(), String> {
         let mut restored = Self::with_fences_max(self.fences.max);
         restored.deletions.floor = index;
         restored.history = History::after(index);

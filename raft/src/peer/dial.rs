@@ -41,8 +41,8 @@ pub(crate) struct Dialer {
 }
 
 impl Dialer {
-    pub(crate) fn new(network: Arc<dyn Network>, identity: Arc<LocalIdentity>) -> Dialer {
-        Dialer { network, identity, addresses: Arc::default() }
+    pub(crate) fn new(network: Arc<dyn Network>, identity: LocalIdentity) -> Dialer {
+        Dialer { network, identity: Arc::new(identity), addresses: Arc::default() }
     }
 
     /// Dials a member, which must be on the disk that the membership names. The address in `peer` counts if none is

@@ -1,7 +1,5 @@
 //! What this replica says of itself to other replicas.
 
-use std::sync::Arc;
-
 use parking_lot::{RwLock, RwLockReadGuard};
 use uuid::Uuid;
 
@@ -19,14 +17,10 @@ pub(crate) struct LocalIdentity {
 }
 
 impl LocalIdentity {
-    pub(crate) fn new(
-        process: ProcessId,
-        cluster_name: String,
-        info: ReplicaInfo,
-    ) -> Arc<LocalIdentity> {
+    pub(crate) fn new(process: ProcessId, cluster_name: String, info: ReplicaInfo) -> Self {
         let (node_id, disk_id) = (info.id, info.disk_id);
         let info = RwLock::new(info);
-        Arc::new(LocalIdentity { node_id, disk_id, process, cluster_name, info })
+        Self { node_id, disk_id, process, cluster_name, info }
     }
 
     pub(crate) fn info(&self) -> RwLockReadGuard<'_, ReplicaInfo> {

@@ -19,7 +19,7 @@ use super::snapshot::{Snapshot, SnapshotData, SnapshotStore};
 use crate::blocking::{LARGE_BYTES, run_blocking, run_blocking_if};
 use crate::codec;
 use crate::disk::invalid_data;
-use crate::machine::{Index, Machine, NodeId, Section};
+use crate::machine::{Index, Machine, NodeId, Section, SectionIter};
 use crate::types::{EntryPayload, LogId, SnapshotMeta, StoredMembership, TypeConfig};
 
 /// The largest number of entries that are applied between two publications.
@@ -38,11 +38,7 @@ pub(crate) trait EncodedMachine: Send + Sync {
     fn publish(&mut self, applied: Index);
     fn digest(&self) -> u128;
     fn freeze(&self) -> Box<dyn Iterator<Item = Section> + Send>;
-    fn restore(
-        &mut self,
-        index: Index,
-        sections: &mut dyn Iterator<Item = Section>,
-    ) -> Result<(), String>;
+    fn restore(&mut self, index: Index, sections: SectionIter<'_>) -> Result<(), String>;
 }
 
 impl<M: Machine> EncodedMachine for M {
@@ -85,11 +81,7 @@ impl<M: Machine> EncodedMachine for M {
         Machine::freeze(self)
     }
 
-    fn restore(
-        &mut self,
-        index: Index,
-        sections: &mut dyn Iterator<Item = Section>,
-    ) -> Result<(), String> {
+    fn restore(&mut self, index: Index, sections: SectionIter<'_>) -> Result<(), String> {
         Machine::restore(self, index, sections)
     }
 }

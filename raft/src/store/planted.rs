@@ -11,7 +11,7 @@ use openraft::storage::RaftLogStorage;
 
 use super::log::LogStore;
 use super::machine::EncodedMachine;
-use crate::machine::{Index, NodeId, Section};
+use crate::machine::{Index, NodeId, Section, SectionIter};
 use crate::planted::{Bug, apply_hold_up, planted};
 use crate::types::{Entry, IoFlushed, LogId, LogState, TypeConfig, Vote};
 
@@ -112,11 +112,7 @@ impl<M: EncodedMachine> EncodedMachine for PlantedMachine<M> {
         numbers.iter().fold(digest, |sum, number| sum.rotate_left(3) ^ number)
     }
 
-    fn restore(
-        &mut self,
-        index: Index,
-        sections: &mut dyn Iterator<Item = Section>,
-    ) -> Result<(), String> {
+    fn restore(&mut self, index: Index, sections: SectionIter<'_>) -> Result<(), String> {
         self.is_restored = true;
         self.machine.restore(index, sections)
     }

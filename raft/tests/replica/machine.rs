@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use signpost_raft::codec;
-use signpost_raft::machine::{Index, Machine, Section, TakesLong};
+use signpost_raft::machine::{Index, Machine, Section, SectionIter, TakesLong};
 
 /// The machine panics when it is to apply this.
 pub(crate) const PANIC: &str = "panic";
@@ -60,11 +60,7 @@ impl Machine for WordMachine {
         Box::new(words.into_iter().map(|word| codec::encode(&word).expect("a word is small")))
     }
 
-    fn restore(
-        &mut self,
-        _index: Index,
-        sections: &mut dyn Iterator<Item = Section>,
-    ) -> Result<(), String> {
+    fn restore(&mut self, _index: Index, sections: SectionIter<'_>) -> Result<(), String> {
         let words = sections.map(|section| codec::decode::<(Index, String)>(&section));
         self.words = words.collect::<Result<_, _>>().map_err(|error| error.to_string())?;
         Ok(())

@@ -32,7 +32,7 @@ async fn mqadmin_does_what_its_key_allows_and_says_why_it_does_no_more() {
 }
 
 async fn use_keys(cluster: &Cluster, version: Version) {
-    let number = version.number();
+    let number = &*version.to_string();
     let mut tool = Mqadmin::start(cluster, version, number, &tls()).await;
     let tools_yml = cluster.path(number).join("conf/tools.yml");
     for (key, may_read, told) in [
@@ -110,7 +110,7 @@ fn showing(dir: &Path, trusted: &Path) -> Vec<String> {
 
 /// Has a client with these options read a route and write a value under its name, and looks at the tables.
 async fn call(cluster: &Cluster, version: Version, name: &str, options: &[String], may: May) {
-    let name = format!("{name}-{}", version.number());
+    let name = format!("{name}-{version}");
     let mut client = Mqadmin::start(cluster, version, &name, options).await;
     let read = client.try_call(&["topicRoute", "-t", "orders"]).await;
     assert_eq!(read.out.contains("broker-a"), may != May::Nothing, "{name}: {read:?}");

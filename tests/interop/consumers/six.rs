@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use signpost_mq::{Client, Error, Message, Received};
-use signpost_testkit::wait::{PATIENCE, until};
+use signpost_testkit::wait::{PATIENCE, until, until_within};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
@@ -27,7 +27,7 @@ const TOPIC: &str = "six";
 const QUEUES: usize = 12;
 const GROUPS: [&str; 2] = ["concurrent", "ordered"];
 const IN_PROCESS: [&str; 3] = ["rust-1", "rust-2", "rust-3"];
-/// The pause between two messages of a queue, and between two looks at a journal.
+/// The pause between two messages of a queue.
 const PAUSE: Duration = Duration::from_millis(100);
 /// After this long the broker forgets a silent member and its locks, instead of 120 s and 60 s. It may not be shorter,
 /// because consumers trust a lock for as long.
@@ -94,19 +94,13 @@ impl Stage<'_> {
 
     /// Waits until the next `count` messages of each queue are processed. Returns by whom, for each queue.
     async fn next(&self, journal: &mut Journal, count: u64) -> Vec<Vec<String>> {
-        let (from, begun) = (*self.ends.lock(), Instant::now());
-        loop {
-            sleep(PAUSE).await;
+        let from = *self.ends.lock();
+        until_within(PATIENCE * 5, &format!("{} reads on from {from:?}", journal.group), || {
             journal.read();
             let of = |queue| journal.of(queue, from[queue]..from[queue] + count).ok_or(queue);
-            match (0..QUEUES).map(of).collect() {
-                Ok(members) => return members,
-                Err(queue) if begun.elapsed() >= PATIENCE * 5 => {
-                    panic!("{}: queue {queue} is not read from {} on", journal.group, from[queue])
-                }
-                Err(_) => {}
-            }
-        }
+            std::future::ready((0..QUEUES).map(of).collect::<Result<Vec<_>, _>>())
+        })
+        .await
     }
 
     /// Waits until each queue has one reader, and these members and those in this process have equal shares.

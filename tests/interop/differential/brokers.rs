@@ -12,6 +12,7 @@ use signpost_remoting::{Client, HeaderKind, RemotingCommand, request};
 use signpost_testkit::requests::command;
 
 /// A master and its slaves. They have the same topics, as slaves copy them.
+#[derive(Default)]
 pub(crate) struct Group {
     pub(crate) cluster: &'static str,
     pub(crate) name: &'static str,
@@ -29,7 +30,7 @@ pub(crate) struct Group {
 }
 
 /// How a group's brokers speak.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub(crate) struct Kind {
     pub(crate) version: i32,
     pub(crate) header: HeaderKind,
@@ -107,17 +108,9 @@ impl Group {
         random: &mut Random,
     ) -> Self {
         let member = |&id| ScriptedMember { id, address: new_address(), ..Default::default() };
-        let mut group = Self {
-            cluster,
-            name,
-            topics: BTreeMap::new(),
-            mappings: BTreeMap::new(),
-            data_version: DataVersion { state_version: 0, counter: 1, timestamp_ms: 1_000 },
-            former: BTreeMap::new(),
-            touched: BTreeSet::new(),
-            members: ids.iter().map(member).collect(),
-            kind,
-        };
+        let members = ids.iter().map(member).collect();
+        let data_version = DataVersion { state_version: 0, counter: 1, timestamp_ms: 1_000 };
+        let mut group = Self { cluster, name, kind, data_version, members, ..Self::default() };
         if group.kind.acting.is_some() {
             group.data_version.state_version = 2;
             group.own_static_topic(random);

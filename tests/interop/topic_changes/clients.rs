@@ -17,14 +17,18 @@ use crate::support::cluster::Cluster;
 /// What a message that makes its topic asks for: `send_header` names four queues, as Java's producers do.
 pub(crate) const MADE: Queues = Queues { read: 4, write: 4, perm: 6 };
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
 pub(crate) enum Outcome {
+    #[display("done")]
     Done,
     /// The name cluster has done it, and the broker will when it can.
+    #[display("done later by a broker")]
     Later(String),
     /// It surely was not.
+    #[display("refused")]
     Failed(String),
     /// It may have been done, or may still be.
+    #[display("of unknown outcome")]
     Unknown(String),
 }
 

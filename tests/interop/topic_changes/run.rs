@@ -304,7 +304,7 @@ impl Run {
         let place = place(topic, name);
         let text = format!("message {number} to queue {queue} of {name}: {outcome:?}");
         self.history.push((topic, text));
-        self.tally.message(outcome);
+        self.tally.count(format!("messages {outcome}"));
         let is_kept = outcome.is_done() && is_in_touch;
         if !matches!(outcome, Outcome::Failed(_)) {
             self.model.share(&place).sent(number, queue, is_kept);

@@ -21,13 +21,9 @@ impl Tally {
         *self.counts.entry(what).or_default() += 1;
     }
 
-    pub(crate) fn message(&mut self, outcome: &Outcome) {
-        self.count(format!("messages {}", word(outcome)));
-    }
-
     pub(crate) fn change(&mut self, by: Operator, told: &Told) {
         let least = told.values().find(|outcome| !outcome.is_done()).unwrap_or(&Outcome::Done);
-        self.count(format!("changes by {by:?} {}", word(least)));
+        self.count(format!("changes by {by:?} {least}"));
     }
 
     pub(crate) fn quiet_moment(&mut self, view: &View, took: Duration) {
@@ -49,14 +45,5 @@ impl Tally {
         for kind in Trouble::ALL {
             at_least(&format!("brokers {kind:?}"), self.steps / 500);
         }
-    }
-}
-
-fn word(outcome: &Outcome) -> &'static str {
-    match outcome {
-        Outcome::Done => "done",
-        Outcome::Later(_) => "done later by a broker",
-        Outcome::Failed(_) => "refused",
-        Outcome::Unknown(_) => "of unknown outcome",
     }
 }

@@ -287,20 +287,16 @@ impl Faults {
 
 /// The effect of a fault, by the name that a run must have covered.
 fn effect(kind: FaultKind, struck_a_leader: bool, deposed_it: bool) -> Option<&'static str> {
-    match kind {
-        FaultKind::LeaderKilled | FaultKind::MajorityKilled if struck_a_leader => {
-            Some("leader killed")
-        }
-        FaultKind::LeaderPaused if deposed_it => Some("leader paused past its election time"),
+    Some(match kind {
+        FaultKind::LeaderKilled | FaultKind::MajorityKilled if struck_a_leader => "leader killed",
+        FaultKind::LeaderPaused if deposed_it => "leader paused past its election time",
         FaultKind::LeaderIsolated | FaultKind::LeaderIsolatedShortly if deposed_it => {
-            Some("leader in a minority")
+            "leader in a minority"
         }
-        FaultKind::LeaderMute | FaultKind::LeaderDeaf | FaultKind::FollowerDeaf => {
-            Some("one-way cuts")
-        }
-        FaultKind::Flapping => Some("flapping"),
-        FaultKind::PowerCut => Some("full restarts"),
-        FaultKind::Transfer if deposed_it => Some("leadership handed over"),
-        _ => None,
-    }
+        FaultKind::LeaderMute | FaultKind::LeaderDeaf | FaultKind::FollowerDeaf => "one-way cuts",
+        FaultKind::Flapping => "flapping",
+        FaultKind::PowerCut => "full restarts",
+        FaultKind::Transfer if deposed_it => "leadership handed over",
+        _ => return None,
+    })
 }

@@ -8,21 +8,16 @@ use itertools::Itertools as _;
 use rustix::fs::{FlockOperation, flock};
 use tokio::sync::OnceCell;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+/// A version is displayed as Maven names it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
 pub(crate) enum Version {
+    #[display("4.9.7")]
     Four,
+    #[display("5.5.0")]
     Five,
 }
 
 impl Version {
-    /// As Maven names it.
-    pub(crate) fn number(self) -> &'static str {
-        match self {
-            Self::Four => "4.9.7",
-            Self::Five => "5.5.0",
-        }
-    }
-
     /// Its classes and ours, as `java -cp` takes them. They are fetched and compiled unless that was done before.
     pub(crate) async fn class_path(self) -> &'static str {
         static PATHS: [OnceCell<String>; 2] = [const { OnceCell::const_new() }; 2];
@@ -36,13 +31,13 @@ impl Version {
 
 fn make_class_path(version: Version) -> String {
     let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/support/stock");
-    let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join("stock").join(version.number());
+    let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join("stock").join(version.to_string());
     fs::create_dir_all(&dir).expect("a directory below target/");
     let lock = File::create(dir.join("lock")).expect("a lock file");
     // Several test programs may want the same at once; the lock ends with the file's handle.
     flock(&lock, FlockOperation::LockExclusive).expect("a lock");
 
-    let pom = sources.join("maven").join(version.number()).join("pom.xml");
+    let pom = sources.join("maven").join(version.to_string()).join("pom.xml");
     let jars = dir.join("jars");
     let stamp = fs::read(&pom).expect("the pom is in the repository");
     let mut maven = Command::new("mvn");

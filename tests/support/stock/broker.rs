@@ -106,14 +106,8 @@ impl Broker {
         process.ended().await;
     }
 
-    /// SIGSTOP.
-    pub(crate) async fn pause(&mut self) {
-        self.process.as_mut().expect("it runs").pause().await;
-    }
-
-    /// SIGCONT.
-    pub(crate) fn resume(&mut self) {
-        self.process.as_mut().expect("it runs").resume();
+    pub(crate) fn process(&mut self) -> &mut Process {
+        self.process.as_mut().expect("it runs")
     }
 
     fn config(&self) -> Vec<(&'static str, String)> {

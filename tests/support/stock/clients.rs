@@ -135,7 +135,7 @@ impl Clients {
     }
 
     async fn launch(version: Version, command: Command, home: &Path) -> Self {
-        let title = format!("stock clients {}", version.number());
+        let title = format!("stock clients {version}");
         let program = Program::start(&title, command, &home.join("clients.log")).await;
         let Program { stdin, mut stdout, log, child } = program;
         let (telling, heard) = watch::channel(Heard::default());

@@ -22,6 +22,7 @@ mod parsing;
 pub(super) mod renewals;
 mod watch;
 
+use std::hash::Hash as _;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -326,16 +327,10 @@ enum RegistrationError {
 
 /// The hash of everything that a registration is parsed from.
 fn hash_of(request: &RemotingCommand) -> RegistrationHash {
-    let mut hash = Xxh3::new();
-    hash.update(&request.version.to_le_bytes());
-    for (field, value) in request.ext.iter() {
-        for text in [field, value] {
-            hash.update(&(text.len() as u64).to_le_bytes());
-            hash.update(text.as_bytes());
-        }
-    }
-    hash.update(&request.body);
-    hash.digest128()
+    let mut hasher = Xxh3::new();
+    (request.version, &request.body).hash(&mut hasher);
+    request.ext.iter().for_each(|field| field.hash(&mut hasher));
+    hasher.digest128()
 }
 
 #[cfg(test)]

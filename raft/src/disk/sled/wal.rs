@@ -209,6 +209,7 @@ pub(super) fn add(changes: &mut Vec<u8>, table: Table, key: &[u8], value: Option
 }
 
 /// A generation, as a file holds it.
+#[derive(Default)]
 struct Generation {
     generation: u64,
     /// The number of its first record.
@@ -225,13 +226,8 @@ impl Generation {
     fn read(mut file: &[u8]) -> io::Result<Option<Generation>> {
         let mut found: Option<Generation> = None;
         while let Some((generation, number, mut body, rest)) = record(file) {
-            let so_far = found.get_or_insert(Generation {
-                generation,
-                first: number,
-                end: number,
-                has_ended: false,
-                changes: Vec::new(),
-            });
+            let empty = Self { generation, first: number, end: number, ..Self::default() };
+            let so_far = found.get_or_insert(empty);
             if so_far.has_ended || (generation, number) != (so_far.generation, so_far.end) {
                 break;
             }

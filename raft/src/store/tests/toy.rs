@@ -14,7 +14,7 @@ use uuid::Uuid;
 use crate::codec;
 use crate::disk::simulated::SimulatedDisk;
 use crate::disk::{Disk, Table};
-use crate::machine::{Index, Machine, Section};
+use crate::machine::{Index, Machine, Section, SectionIter};
 use crate::peer::hello::samples::member;
 use crate::status::types::peer_of;
 use crate::store::Store;
@@ -62,11 +62,7 @@ impl Machine for Cells {
         Box::new(cells.into_iter().map(|cell| codec::encode(&cell).expect("a cell is small")))
     }
 
-    fn restore(
-        &mut self,
-        _index: Index,
-        sections: &mut dyn Iterator<Item = Section>,
-    ) -> Result<(), String> {
+    fn restore(&mut self, _index: Index, sections: SectionIter<'_>) -> Result<(), String> {
         self.cells = sections
             .map(|section| codec::decode(&section).map_err(|error| error.to_string()))
             .collect::<Result<_, _>>()?;

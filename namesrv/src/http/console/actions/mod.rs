@@ -130,9 +130,6 @@ impl ConsoleAction {
             } else {
                 match plan.call.make(request, caller).await {
                     Ok((notice, next)) => {
-                        // Releases and transfers are no log entries, so the history does not have them.
-                        let who = request.identity.to_string();
-                        tracing::info!(who, action = self.path(), "done in the console");
                         login.replace_notice(Some(notice));
                         let next = next.as_deref().unwrap_or(section.path());
                         return Ok(Redirect::to(next).into_response());
