@@ -1,6 +1,6 @@
 //! Commands that are proposed at the same time go into the log in batches.
 
-use futures_util::future::{join_all, join3};
+use futures_util::future::{FutureExt as _, join_all, join3};
 use signpost_raft::replica::ProposeError;
 
 use crate::cluster::{Cluster, leader, propose, soon, until};
@@ -47,12 +47,13 @@ async fn beyond_the_limit_a_command_is_refused_unless_it_has_no_deadline() {
     cluster.common.proposals_max = 1;
     let (_cluster, nodes) = cluster.simulated().await;
     let lead = leader(&nodes).await;
-    let (first, second, patient) = join3(
+    let mut all = Box::pin(join3(
         lead.replica.propose("first".into(), soon()),
         lead.replica.propose("second".into(), soon()),
         lead.replica.propose_until_known("patient".into(), None),
-    )
-    .await;
+    ));
+    assert_eq!(lead.while_paused(|| all.as_mut().now_or_never()), None);
+    let (first, second, patient) = all.await;
     first.expect("it has the only place");
     assert_eq!(second, Err(ProposeError::Overloaded));
     patient.expect("it has waited for that place");

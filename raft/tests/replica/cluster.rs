@@ -5,7 +5,7 @@ use std::fmt::Display;
 use std::net::TcpListener;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Barrier};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -80,6 +80,20 @@ impl Node {
 
     pub(crate) fn words(&self) -> Words {
         self.published.lock().clone()
+    }
+
+    /// Blocks all worker threads of the replica during `work`. Otherwise they may act on a request within its first poll.
+    pub(crate) fn while_paused<T>(&self, work: impl FnOnce() -> T) -> T {
+        let runtime = self.runtime.as_ref().expect("it runs");
+        let workers = runtime.metrics().num_workers();
+        let barrier = Arc::new(Barrier::new(workers + 1));
+        for barrier in std::iter::repeat_n(barrier.clone(), workers) {
+            runtime.spawn(async move { (barrier.wait(), barrier.wait()) });
+        }
+        barrier.wait();
+        let done = work();
+        barrier.wait();
+        done
     }
 
     pub(crate) fn values(&self) -> Vec<String> {

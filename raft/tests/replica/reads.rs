@@ -92,7 +92,7 @@ async fn a_call_that_is_given_up_before_its_turn_is_not_sent() {
     let handler = move |call| std::future::ready(arrive.send(call)).map(|_| Vec::new()).boxed();
     nodes[1].replica.set_call_handler(Arc::new(handler));
     let call = |byte| nodes[0].replica.call(nodes[1].id(), vec![byte], soon());
-    assert_eq!(call(1).now_or_never(), None);
+    assert_eq!(nodes[0].while_paused(|| call(1).now_or_never()), None);
     call(2).await.expect("answered");
     assert_eq!(Vec::from_iter(arrived.try_iter()), [[2]]);
 }

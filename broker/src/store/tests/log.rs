@@ -135,10 +135,13 @@ async fn a_failed_sync_ends_the_store_and_the_next_start_believes_the_disk_alone
 #[tokio::test]
 async fn many_waiters_share_a_sync() {
     let (disk, store) = filled(StoreOptions { segment_bytes: 1 << 20, ..OPTIONS }, 0).await;
-    let before = disk.state().syncs;
-    let messages = (0..500).map(message).collect();
-    let one = store.append(messages).unwrap();
-    let rest: Vec<_> = (0..200).map(|n| store.append(vec![message(n)]).unwrap()).collect();
+    let (before, one, rest) = {
+        // The writer waits for this lock. Otherwise it could sync each append before the next one comes.
+        let stalled = disk.state();
+        let one = store.append((0..500).map(message).collect()).unwrap();
+        let rest: Vec<_> = (0..200).map(|n| store.append(vec![message(n)]).unwrap()).collect();
+        (stalled.syncs, one, rest)
+    };
     assert_eq!(one.await.unwrap().len(), 500);
     futures_util::future::try_join_all(rest).await.unwrap();
     let syncs = disk.state().syncs - before;
