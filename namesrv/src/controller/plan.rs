@@ -36,9 +36,10 @@ pub(super) fn next_change(
 fn unknown_broker<'e>(group: &Group, evidence: &'e GroupEvidence) -> Option<&'e Heard> {
     evidence.heard.iter().filter(|of| of.is_alive()).find(|Heard { beat, .. }| {
         // A stale process with the same id must not hide the member's later log.
-        let replaces = |old: &Heard| !old.is_alive() && old.beat.progress <= beat.progress;
+        let mut same_id = evidence.heard.iter().filter(|of| of.beat.id == beat.id);
+        let is_latest = same_id.all(|of| of.beat.progress.max(of.before_start) <= beat.progress);
         match group.members.contains_key(&beat.id) {
-            true => group.is_out_of_date() && evidence.of(group, beat.id).is_none_or(replaces),
+            true => group.is_out_of_date() && !evidence.is_alive(group, beat.id) && is_latest,
             false => may_join(group, evidence, beat.id),
         }
     })

@@ -164,8 +164,14 @@ fn a_group_whose_brokers_know_a_later_epoch_elects_nobody_by_what_it_knew() {
     let with = |fourth| election(&awaiting, vec![heard(1, 0), heard(2, 0), heard(3, 0), fourth]);
     assert_eq!((with(closed(4, 0)), with(reporting(4, 1, Some(101)))), (None, None));
     assert_eq!(with(heard(4, 0)), Some((2, ElectionCause::First)));
-    let stale_copy = vec![closed(4, 30), elsewhere(reporting(4, 1, Some(99)))];
-    assert_eq!(next_change(&awaiting, &judged(&awaiting, stale_copy, 60, None), 7, None), None);
+    let [dead, mut moved, mut restarted] = [(); 3].map(|()| closed(4, 30));
+    moved.beat.address = "c:1".into();
+    restarted.before_start = restarted.beat.progress.take();
+    for member in [dead, moved, restarted] {
+        let with_stale_copy = vec![member, elsewhere(reporting(4, 1, Some(99)))];
+        let evidence = judged(&awaiting, with_stale_copy, 60, None);
+        assert_eq!(next_change(&awaiting, &evidence, 7, None), None);
+    }
     // One broker has moved since the backup, and one is new.
     for id in [4, 5] {
         let all = (1..id).map(|id| heard(id, 0)).chain([elsewhere(heard(id, 0))]);
