@@ -93,7 +93,8 @@ struct Outcome<'a> {
 impl<'a> Outcome<'a> {
     fn new(wanted: &'a KvConfig, destinations: Vec<CopyPlan<'a>>, how: Writing) -> Self {
         let has_conflicts = destinations.iter().any(|plan| plan.different > 0);
-        let refused = has_conflicts && !how.overwrite && !how.keep_existing;
+        // A configuration file may set both options, which is no choice either.
+        let refused = has_conflicts && how.overwrite == how.keep_existing;
         let namespaces = wanted.iter().map(|(name, values)| (&**name, values.len())).collect();
         let planned = destinations.iter().map(|plan| plan.writes.len()).sum();
         let written = if how.dry_run || refused { 0 } else { planned };
@@ -160,7 +161,7 @@ pub(super) async fn import(
         Outcome::new(&wanted, vec![CopyPlan::new("Signpost", &wanted, &existing, how)], how);
 
     // Without --overwrite a key must not exist: somebody may have set it since it was read.
-    let if_index = (!how.overwrite).then_some(0);
+    let if_index = (!how.overwrite || how.keep_existing).then_some(0);
     let put = async |&(namespace, key, value): &Entry<'_>| {
         let put = client.put_kv(namespace, key, value, if_index).await;
         put.map(drop).map_err(|error| stopped("Signpost", namespace, key, error.into()))

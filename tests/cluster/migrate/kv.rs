@@ -34,6 +34,9 @@ async fn a_file_is_checked_before_anything_is_written_and_may_be_given_twice() {
     assert_eq!((code, &told["destinations"][0]["conflicts"][0]["existing"]), (1, &json!("ours")));
     let (code, told) = migrate(&cluster, &kv("--overwrite --dry-run")).await;
     assert_eq!((code, &told["destinations"][0]["new"]), (0, &json!(4)));
+    let both = cluster.path("both.toml");
+    fs::write(&both, "[migrate.kv]\noverwrite = true\nkeep-existing = true").unwrap();
+    assert_eq!(migrate(&cluster, &kv(&format!("--config {}", both.display()))).await.0, 1);
     assert_eq!(values(&ours, ORDER).await, json!({}));
     assert_eq!(values(&ours, "größe/x").await, json!({"taken": "ours"}));
 
