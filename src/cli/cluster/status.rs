@@ -119,7 +119,8 @@ fn judge(mut replicas: Vec<ReplicaReport>) -> ClusterReport {
     let answers_of = |id| statuses.iter().filter(move |status| status.node_id == id);
     let voters_agree = voters.iter().all(|voter| answers_of(voter.id).any(|s| s.leader == leader));
     let answering = voters.iter().filter_map(|voter| answers_of(voter.id).next()).count();
-    let refusing = replicas.iter().filter(|replica| replica.refuses_access()).count();
+    let refuses = |http: &str| replicas.iter().any(|one| one.http == http && one.refuses_access());
+    let refusing = voters.iter().filter(|voter| refuses(&voter.http)).count();
     let is_minority = !voters.is_empty() && 2 * (answering + refusing) <= voters.len();
     let minority = is_minority.then_some((answering, voters.len()));
     let ids = statuses.iter().filter_map(|status| Some((status.cluster.clone()?, status.node_id)));
@@ -186,7 +187,7 @@ mod tests {
     use super::*;
 
     fn member(id: u64, role: &str) -> Member {
-        Member { id, role: role.to_owned(), ..Member::default() }
+        Member { id, role: role.to_owned(), http: format!("h:{id}"), ..Member::default() }
     }
 
     fn up(node_id: u64, role: &str, leader: Option<u64>) -> ReplicaReport {
@@ -264,8 +265,10 @@ mod tests {
         let json = serde_json::to_value(&report).expect("JSON");
         assert_eq!(json["replicas"][0]["status"]["nodeId"], 1);
         assert_eq!(json["replicas"][1]["error"], "failed: nobody there");
-        let answer = ReplicaAnswer::Error("status 401".to_owned());
-        let locked = judge(vec![up(1, "leader", Some(1)), ReplicaReport { answer, ..down("h:2") }]);
-        assert_eq!(locked.minority, None, "a replica that refuses the caller is running");
+        for (http, minority) in [("h:2", None), ("h:3", Some((1, 2)))] {
+            let answer = ReplicaAnswer::Error("status 401".to_owned());
+            let replicas = vec![up(1, "leader", Some(1)), ReplicaReport { answer, ..down(http) }];
+            assert_eq!(judge(replicas).minority, minority, "only a voter that refuses is counted");
+        }
     }
 }
