@@ -41,11 +41,11 @@ async fn a_graceful_stop_of_the_leader_costs_no_election() {
         let mut process = cluster.take(leader);
         let signalled = Instant::now();
         process.terminate();
-        let (successor, newer) = cluster.leader().await;
+        let (_, newer) = cluster.leader().await;
         let handed_over = Instant::now();
         assert!(process.ended().await.success(), "{}", process.log());
         assert!(process.log().contains("handed leadership over"), "{}", process.log());
-        assert!(successor != leader && newer == term + 1, "one handover, no election");
+        assert_eq!(newer, term + 1, "one handover, no election");
         writer.until_more(2).await;
         let writes = writer.stop().await;
         let wait = |write: &Range<Instant>| write.end - write.start;

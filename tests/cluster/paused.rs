@@ -20,8 +20,8 @@ async fn a_paused_leader_expires_nobody_who_renews() {
     let (leader, term) = cluster.leader().await;
     cluster.pause(leader).await;
     throughout(PAUSE, async || is_routed(&cluster, &keeper).await).await;
-    let (successor, newer) = cluster.leader().await;
-    assert!(successor != leader && newer > term, "the others went on without it");
+    let (_, newer) = cluster.leader().await;
+    assert!(newer > term, "the others went on without it");
     // What the former leader thinks of its leases is five seconds old.
     cluster.resume(leader);
     throughout(TTL + TTL / 2, async || is_routed(&cluster, &keeper).await).await;

@@ -42,6 +42,11 @@ impl Tally {
         for by in Operator::ALL {
             at_least(&format!("changes by {by:?} done"), self.steps / 100);
         }
+        // A short run may lack one kind of fault by chance.
+        assert!(
+            self.counts.keys().any(|what| what.starts_with("brokers")),
+            "no broker had a fault"
+        );
         for kind in Trouble::ALL {
             at_least(&format!("brokers {kind:?}"), self.steps / 500);
         }
