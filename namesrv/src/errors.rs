@@ -156,7 +156,7 @@ impl ServiceError {
         Self::Unknown { detail: detail.into() }
     }
 
-    /// Whether nothing was done because no replica leads with a quorum, as far as is known. An election ends this.
+    /// Whether nothing was done because no replica is known to lead with a quorum, or this one has not caught up with it.
     pub(crate) fn lacks_leader(&self) -> bool {
         matches!(
             self,
@@ -165,6 +165,7 @@ impl ServiceError {
                     | Unavailable::NotLeader { .. }
                     | Unavailable::LeaderUnreachable(_)
                     | Unavailable::NoQuorum
+                    | Unavailable::Behind { .. }
             )
         )
     }

@@ -109,7 +109,10 @@ impl Core {
                 true = early => Ok(()),
             }
         };
-        timeout_at(deadline, reached).await.unwrap_or(Err(ReadError::NoQuorum))
+        timeout_at(deadline, reached).await.unwrap_or_else(|_| {
+            let applied = progress.get().map_or(0, |applied| applied.index());
+            Err(ReadError::Behind { applied, min_index: index })
+        })
     }
 }
 

@@ -99,9 +99,10 @@ impl Freshness {
     /// Why there is no answer, and how there may be one.
     pub(crate) fn unanswered(self, error: CallError) -> Failure {
         let reason = error.problem().and_then(|problem| problem.reason.as_deref());
-        let no_quorum = matches!(reason, Some("no-quorum" | "no-leader" | "leader-unreachable"));
+        let unconfirmed =
+            matches!(reason, Some("no-quorum" | "no-leader" | "leader-unreachable" | "behind"));
         let advice = "with --consistency local a replica answers by itself";
-        let would_help = no_quorum && self.consistency != Some(Consistency::Local);
+        let would_help = unconfirmed && self.consistency != Some(Consistency::Local);
         if would_help { Failure::from(error).with_line(advice) } else { error.into() }
     }
 }

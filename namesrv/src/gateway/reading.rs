@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use super::{Handled, Shared, failed};
 use crate::config::RemotingReads;
-use crate::errors::{ServiceError, Unavailable};
+use crate::errors::ServiceError;
 use crate::machine::View;
 use crate::reads::{Consistency, ReadOptions};
 use crate::routes::command::Topic;
@@ -66,12 +66,7 @@ impl Shared {
     /// unless this replica was removed, has no data yet, or is stopping.
     fn falls_back_on(&self, error: &ServiceError) -> bool {
         self.config.reads == RemotingReads::Fallback
-            && (error.lacks_leader()
-                || matches!(
-                    error,
-                    ServiceError::Overloaded { .. }
-                        | ServiceError::Unavailable(Unavailable::Behind { .. })
-                ))
+            && (error.lacks_leader() || matches!(error, ServiceError::Overloaded { .. }))
     }
 
     fn look_locally(&self, look: impl FnOnce(&Self, &View) -> RemotingCommand) -> RemotingCommand {

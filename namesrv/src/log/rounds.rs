@@ -126,6 +126,9 @@ impl ReadRounds {
                 Unavailable::LeaderUnreachable(format!("no connection to replica {leader}")).into()
             }
             ReadError::NoQuorum => Unavailable::NoQuorum.into(),
+            ReadError::Behind { applied, min_index } => {
+                Unavailable::Behind { applied, min_index }.into()
+            }
             ReadError::Overloaded => ServiceError::overloaded("calls waiting for a quorum"),
             ReadError::Stopped => Unavailable::Stopping.into(),
             ReadError::NotMember => Unavailable::NotMember(error.to_string()).into(),

@@ -21,7 +21,7 @@ const MASTER: &str = "the master";
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Action {
     Registered,
-    /// A live broker has changed its topics.
+    /// A live broker has changed its topics or its entry in the routes.
     Changed,
     Unregistered,
     Expired,

@@ -78,6 +78,7 @@ async fn a_read_whose_round_has_failed_gets_a_reason_that_allows_asking_another_
     for (error, expected, detail) in [
         (ReadError::NoQuorum, (503, "no-quorum"), "no quorum"),
         (ReadError::LeaderUnreachable(2), (503, "leader-unreachable"), "replica 2"),
+        (ReadError::Behind { applied: 7, min_index: 9 }, (503, "behind"), "7, not yet 9"),
         (ReadError::NotMember, (503, "leader-unreachable"), "not a member"),
         (ReadError::Overloaded, (429, "overloaded"), "waiting for a quorum"),
     ] {

@@ -30,9 +30,17 @@ pub enum ReadError {
     /// This follower knows the leader, and has no connection to it.
     #[error("the leader, replica {0}, cannot be reached")]
     LeaderUnreachable(NodeId),
-    /// No quorum has confirmed the round in time, or this replica has not applied its index in time.
+    /// No quorum has confirmed the round in time.
     #[error("no quorum confirmed the read in time")]
     NoQuorum,
+    /// A quorum has confirmed the round, but this replica has not applied the round's index in time.
+    #[error("this replica has applied up to {applied}, not yet {min_index}")]
+    Behind {
+        /// The last index that this replica has applied.
+        applied: Index,
+        /// The round's index.
+        min_index: Index,
+    },
     /// Too many reads wait on this replica or on the leader.
     #[error("too many reads wait")]
     Overloaded,

@@ -137,6 +137,21 @@ async fn a_follower_that_cannot_connect_to_the_leader_says_so_to_its_readers() {
     .await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_that_gets_no_entries_tells_its_readers_that_it_is_behind() {
+    let (cluster, mut nodes) = Cluster::patient([1, 2, 3]).with_networks().await;
+    let lead = take_leader(&mut nodes).await;
+    cluster.networks[&lead.id()].set(&cluster.common.peers[&nodes[0].id()], Trouble::Held);
+    let min_index = propose([&lead], "missed").await;
+    let behind = ReadError::Behind { applied: min_index - 1, min_index };
+    until("a read fails with the cause", || async {
+        let deadline = Instant::now() + PATIENT_ELECTION_MIN / 10;
+        let read = nodes[0].replica.read_index(deadline, None).await;
+        if read == Err(behind) { Ok(()) } else { Err(read) }
+    })
+    .await;
+}
+
 /// One of five is down, so the three others need the vote of the follower that still hears the leader.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_reaches_only_a_minority_lets_the_majority_elect_another() {
