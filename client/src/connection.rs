@@ -3,8 +3,6 @@
 //! This client has its own pool of hyper's connections, because it must know whether a request had been given to a
 //! connection when it failed. If not, the request has surely not been executed. Otherwise it may have been.
 
-use std::sync::atomic::{AtomicBool, Ordering};
-
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
@@ -70,11 +68,11 @@ impl Endpoint {
         request: Request<Full<Bytes>>,
         deadline: Instant,
     ) -> Result<RawAnswer, Cause> {
-        let sent = AtomicBool::new(false);
-        let whole = self.exchange(dialer, options, request, &sent);
-        timeout_at(deadline, whole).await.unwrap_or_else(|_elapsed| {
+        let mut sent = false;
+        let ended = timeout_at(deadline, self.exchange(dialer, options, request, &mut sent)).await;
+        ended.unwrap_or_else(|_elapsed| {
             let replica = &self.authority;
-            Err(if sent.load(Ordering::Relaxed) {
+            Err(if sent {
                 Cause::NoAnswer(format!("{replica} did not answer in time"))
             } else {
                 Cause::Unreachable(format!("{replica} was not reached in time"))
@@ -87,7 +85,7 @@ impl Endpoint {
         dialer: &dyn Dial,
         options: &Options,
         mut request: Request<Full<Bytes>>,
-        sent: &AtomicBool,
+        sent: &mut bool,
     ) -> Result<RawAnswer, Cause> {
         let replica = &self.authority;
         loop {
@@ -95,7 +93,7 @@ impl Endpoint {
                 Some(sender) => (sender, true),
                 None => (self.connect(dialer, options).await?, false),
             };
-            sent.store(true, Ordering::Relaxed);
+            *sent = true;
             let response = match sender.try_send_request(request).await {
                 Ok(response) => response,
                 Err(mut error) => {
@@ -104,7 +102,7 @@ impl Endpoint {
                     let Some(unsent) = unsent else { return Err(Cause::NoAnswer(why)) };
                     // The connection was closed before it took the request. If it was an old one, the replica may
                     // be well, so try a new connection.
-                    sent.store(false, Ordering::Relaxed);
+                    *sent = false;
                     if !pooled {
                         return Err(Cause::Unreachable(why));
                     }

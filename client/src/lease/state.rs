@@ -55,6 +55,9 @@ enum Phase {
     Stopped(StopCause),
 }
 
+/// The keeper was told to stop, and this process has no registration any more.
+const UNREGISTERED: Phase = Phase::Stopped(StopCause::Asked { unregistered: true });
+
 /// When something is to be done next, and how often it has failed since it last succeeded.
 #[derive(Debug, Clone, Copy, Default)]
 struct Timer {
@@ -137,11 +140,8 @@ impl Lease {
     }
 
     fn unregister_or_stop(&mut self) {
-        self.phase = if self.epoch.is_some() || self.may_be_registered {
-            Phase::Leaving
-        } else {
-            Phase::Stopped(StopCause::Asked { unregistered: true })
-        };
+        let must_unregister = self.epoch.is_some() || self.may_be_registered;
+        self.phase = if must_unregister { Phase::Leaving } else { UNREGISTERED };
     }
 
     /// What to do at `now`. Must not be called between [`Step::Send`] and [`Lease::replied`].
@@ -257,9 +257,7 @@ impl Lease {
             Reply::Renewed(renewed) => self.renewed(sent_at, renewed.lease_ttl_ms),
             // A patch is not counted as a renewal here.
             Reply::Patched(_) => self.write.failures = 0,
-            Reply::Unregistered => {
-                self.phase = Phase::Stopped(StopCause::Asked { unregistered: true });
-            }
+            Reply::Unregistered => self.phase = UNREGISTERED,
             Reply::Refused(refusal) if self.phase == Phase::Leaving => match kind {
                 SentRequest::Register => {
                     self.may_be_registered |= refusal == Refusal::Unknown;
@@ -325,9 +323,7 @@ impl Lease {
             // its incarnation alone.
             Refusal::Gone | Refusal::OtherHistory if self.epoch.is_some() => self.epoch = None,
             // What is registered now belongs to another process.
-            Refusal::Gone | Refusal::Superseded(_) => {
-                self.phase = Phase::Stopped(StopCause::Asked { unregistered: true });
-            }
+            Refusal::Gone | Refusal::Superseded(_) => self.phase = UNREGISTERED,
             Refusal::Stale(highest) => {
                 self.overtake(highest);
                 self.back_off_write(now, None);

@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 use crate::{broker, cluster_with_route, registration};
 
 /// A client that was told of these replicas only.
-fn client_of(fake: &FakeCluster, replicas: &[&str]) -> Client {
+pub(crate) fn client_of(fake: &FakeCluster, replicas: &[&str]) -> Client {
     Client::with_dialer(replicas, Options::default(), Arc::new(fake.clone())).unwrap()
 }
 

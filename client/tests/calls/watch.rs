@@ -4,13 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hyper::Method;
-use signpost_client::{
-    Client, Options, ReadMode, RouteTable, RouteWatch, WatchError, WatchOptions,
-};
+use signpost_client::{Options, ReadMode, RouteTable, RouteWatch, WatchError, WatchOptions};
 use signpost_testkit::name_cluster::{FakeCluster, Mode, Scripted, route};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::cluster_with_route;
+use crate::failover::client_of;
 
 async fn until(watch: &RouteWatch, what: impl FnMut(&Arc<RouteTable>) -> bool) -> Arc<RouteTable> {
     let mut changes = watch.changes();
@@ -109,8 +108,7 @@ async fn leaves_a_replica_that_has_lost_its_quorum() {
     for (given, has_restarted, seconds) in [(both, false, 5), (one, false, 5), (one, true, 10)] {
         let fake = cluster_with_route(2);
         fake.state().members = Some((7, vec![0, 1]));
-        let client = Client::with_dialer(given, Options::default(), Arc::new(fake.clone()));
-        let watch = client.unwrap().watch(["t"], WatchOptions::default()).unwrap();
+        let watch = client_of(&fake, given).watch(["t"], WatchOptions::default()).unwrap();
         until(&watch, is("t", "a")).await;
         let asked = fake.seen(&Method::GET, "/v1/routes")[0].replica;
         fake.freeze(asked, Some(watch.routes().index));

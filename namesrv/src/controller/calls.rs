@@ -11,9 +11,9 @@ use tokio::time::Instant;
 
 use super::evidence::GroupEvidence;
 use super::plan::{may_join, may_lack_messages, next_change, successor, why_no_master};
-use crate::access::{ACCESS_VERSION, Caller};
+use crate::access::Caller;
 use crate::answers::Written;
-use crate::errors::{ServiceError, Unavailable};
+use crate::errors::ServiceError;
 use crate::routes::command::{BrokerName, ClusterName, RouteCommand};
 use crate::routes::group::{ElectionCause, Group, GroupChange, GroupRefusal};
 use crate::service::request::{Answer, Request};
@@ -118,14 +118,11 @@ impl NameService {
     ) -> Result<Answer, ServiceError> {
         let _guard = self.controller.locks.lock(&name, deadline).await?;
         let term = self.rounds.confirm_as_leader(deadline).await?.term;
-        let current = self.access.cluster_version();
-        if current < ACCESS_VERSION {
-            let why = Unavailable::ClusterVersion { current };
+        if let Err(why) = self.require_finished_upgrade() {
             // Only the broker's own log would tell why it waits.
-            self.controller
-                .too_early
-                .call_once(|| tracing::warn!(broker = name, "broker group: {why}"));
-            return Err(why.into());
+            let warn = || tracing::warn!(broker = name, "broker group: {why}");
+            self.controller.too_early.call_once(warn);
+            return Err(why);
         }
         let known =
             self.reads.view_unchecked().tables.group(&name).map(|group| group.cluster.clone());

@@ -143,11 +143,10 @@ pub(super) fn why_no_master(group: &Group, evidence: &GroupEvidence) -> Option<S
                 ));
             }
             let cause = evidence.master_end(group)?;
-            let in_sync: Vec<String> = group.in_sync.iter().map(u64::to_string).collect();
             format!(
                 "its master, member {master}, is {cause}, and no other member that is in sync is alive. Start \
                  member {}, or accept losses with {FORCE}",
-                in_sync.join(" or ")
+                itertools::join(&group.in_sync, " or ")
             )
         }
         Mastership::FirstToAsk => "none of its brokers has asked for a master yet".to_owned(),

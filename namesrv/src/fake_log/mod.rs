@@ -24,7 +24,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 #[cfg(test)]
 pub(crate) use self::samples::status;
 pub use self::samples::{
-    by, expiry, master, put_kv, queues, registration, stock_master, unregistration,
+    by, expiry, mapping, master, put_kv, queues, registration, stock_master, unregistration,
 };
 #[cfg(test)]
 pub(crate) use self::scene::{Scene, secrets_key_file};

@@ -6,7 +6,7 @@ use uuid::Uuid;
 use crate::log::{Member, MemberRole, Role, Status};
 use crate::routes::command::{
     AccessRole, BrokerKey, Caller, Claim, Expire, ExpiryCause, Identity, Protocol, QueueConfig,
-    Register, RouteCommand, Unregister,
+    QueueMapping, Register, RouteCommand, Unregister,
 };
 
 /// The master of this name.
@@ -17,6 +17,19 @@ pub fn master(name: &str) -> BrokerKey {
 /// RocketMQ's default queues.
 pub fn queues() -> QueueConfig {
     QueueConfig { read_queues: 16, write_queues: 16, perm: 6, sys_flag: 0, order: false }
+}
+
+/// This broker owns two of the four queues of the static topic `T`.
+pub fn mapping(broker: &str, epoch: i64) -> QueueMapping {
+    QueueMapping {
+        bname: broker.into(),
+        curr_id_map: [(0, 0), (3, 1)].into(),
+        dirty: false,
+        epoch,
+        scope: "__global__".into(),
+        topic: "T".into(),
+        total_queues: 4,
+    }
 }
 
 /// A registration over HTTP by incarnation 1, with a ttl of 120 s.

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use itertools::Itertools as _;
 use tokio::time::Instant;
 
 use super::answer_headers::AnswerHeaders;
@@ -92,10 +93,7 @@ fn topics_of(query: &Query<'_>, max: usize) -> Checked<Vec<Topic>> {
     for topic in list.split(',') {
         names::registered("topics", topic)?;
     }
-    let mut topics: Vec<Topic> = list.split(',').map(ToOwned::to_owned).collect();
-    topics.sort_unstable();
-    topics.dedup();
-    Ok(topics)
+    Ok(list.split(',').sorted_unstable().dedup().map(str::to_owned).collect())
 }
 
 /// Joins routes that are already encoded as JSON into one body, `{"routes":{…}}`.

@@ -63,18 +63,22 @@ impl RouteTables {
         if self.access.enforces(need) { self.judge(identity, need) } else { Ok(()) }
     }
 
+    /// Refuses what earlier releases could not read, while they may still be members.
+    pub(crate) fn require_finished_upgrade(&self) -> Result<(), Refusal> {
+        let current = self.cluster_version;
+        if current < ACCESS_VERSION { Err(Refusal::ClusterVersion { current }) } else { Ok(()) }
+    }
+
     /// Decides whether a command may be applied. The caller was allowed to ask for it when it was proposed, but its
     /// credential may have been removed since.
     pub(super) fn admit_command(&self, command: &RouteCommand) -> Result<(), Refusal> {
         let unnamed = Err(Refusal::Denied(Denial::Unnamed));
         match command {
-            RouteCommand::By { .. } if self.cluster_version < ACCESS_VERSION => {
-                Err(Refusal::ClusterVersion { current: self.cluster_version })
+            RouteCommand::By { caller, command, .. } => {
+                self.require_finished_upgrade()?;
+                let Some(need) = command.need() else { return unnamed };
+                self.admit_caller(&caller.identity, &need).map_err(Refusal::Denied)
             }
-            RouteCommand::By { caller, command, .. } => match command.need() {
-                Some(need) => self.admit_caller(&caller.identity, &need).map_err(Refusal::Denied),
-                None => unnamed,
-            },
             // Only a leader proposes these, for itself.
             RouteCommand::Expire(_)
             | RouteCommand::ExpireAt { .. }

@@ -224,16 +224,7 @@ mod tests {
         let TopicRow { modified, order_conf_modified, .. } = row;
         let whole = Row::Topic { topic: topic.clone(), modified, order_conf_modified };
         assert_eq!(topic_share(&topic, &row), whole.share());
-        let mapping = QueueMapping {
-            bname: "broker-a".into(),
-            curr_id_map: [(1, 2)].into(),
-            dirty: false,
-            epoch: 1,
-            scope: "__global__".into(),
-            topic: "T".into(),
-            total_queues: 8,
-        };
-        for mapping in [None, Some(Arc::new(mapping))] {
+        for mapping in [None, Some(Arc::new(crate::fake_log::mapping("broker-a", 1)))] {
             for registered in [false, true] {
                 let row = QueueRow { queues: queues.clone(), registered, mapping: mapping.clone() };
                 let share = queue_share(&topic, &broker, &row);

@@ -66,9 +66,7 @@ impl NameService {
     /// The operator of this replica, for tests.
     #[cfg(test)]
     pub(crate) fn by_operator(self: &Arc<Self>) -> AdmittedCaller {
-        let identity = Identity::Operator { replica: self.config.node_id };
-        self.admit(identity, &Need::AdminAlways, None, "test")
-            .expect("an operator may do everything")
+        AdmittedCaller { service: Arc::clone(self), caller: Arc::new(self.own_caller("test")) }
     }
 }
 

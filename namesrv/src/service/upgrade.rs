@@ -25,12 +25,8 @@ const PATIENCE: Duration = Duration::from_secs(2);
 
 impl NameService {
     /// Refuses a call whose log entry earlier releases could not read, while they may still be members.
-    pub(super) fn require_finished_upgrade(&self) -> Result<(), ServiceError> {
-        let current = self.access.cluster_version();
-        if current < ACCESS_VERSION {
-            return Err(Unavailable::ClusterVersion { current }.into());
-        }
-        Ok(())
+    pub(crate) fn require_finished_upgrade(&self) -> Result<(), ServiceError> {
+        Ok(self.published.peek().tables.require_finished_upgrade()?)
     }
 
     pub(super) async fn lead_finish_upgrade(

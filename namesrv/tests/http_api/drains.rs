@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use serde_json::{from_value, json};
-use signpost_namesrv::fake_log::{put_kv, registration};
+use signpost_namesrv::fake_log::{mapping, put_kv, registration};
 use signpost_namesrv::routes::command::{DrainChange, RouteCommand};
 use tokio::time::{Instant, sleep};
 
@@ -80,10 +79,8 @@ async fn the_last_writable_queues_of_a_topic_are_drained_only_by_force() {
 #[tokio::test(start_paused = true)]
 async fn queues_of_ordered_and_static_topics_are_drained_only_by_force() {
     let api = pair().await;
-    let mapping = json!({"bname": "static", "currIdMap": {"0": 0}, "dirty": false, "epoch": 1,
-        "scope": "__global__", "topic": "T", "totalQueues": 1});
     let mut register = registration("static", 1, &["T"]);
-    register.mappings.insert("T".into(), from_value(mapping).expect("a mapping"));
+    register.mappings.insert("T".into(), mapping("static", 1));
     api.log.apply(RouteCommand::Register(register));
     api.log.apply(put_kv("ORDER_TOPIC_CONFIG", "T", "broker-a:0;broker-ab:4;broker-b:4"));
     for broker in ["broker-b", "static"] {

@@ -34,20 +34,11 @@ fn a_change_of_a_broker_is_one_of_all_its_routes_and_of_no_other() {
 
 #[test]
 fn a_static_topics_mapping_lives_with_its_queues() {
-    let mapping = |epoch| QueueMapping {
-        bname: "a".into(),
-        curr_id_map: [(0, 0), (3, 1)].into(),
-        dirty: false,
-        epoch,
-        scope: "__global__".into(),
-        topic: "T".into(),
-        total_queues: 4,
-    };
     let with = |counter, epoch| Register {
         protocol: Protocol::Remoting,
         claim: None,
         data_version: DataVersion { timestamp: 1_000 + counter, counter, state_version: 0 },
-        mappings: [("T".to_owned(), mapping(epoch))].into(),
+        mappings: [("T".to_owned(), mapping("a", epoch))].into(),
         ..broker("a", 0, &["T", "U"])
     };
     let stored = |log: &Log| {

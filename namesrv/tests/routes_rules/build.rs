@@ -1,7 +1,7 @@
 //! Commands with defaults, and tables that count their own log index.
 
 use signpost_namesrv::fake_log::registration;
-pub(crate) use signpost_namesrv::fake_log::{by, expiry, put_kv, unregistration};
+pub(crate) use signpost_namesrv::fake_log::{by, expiry, mapping, put_kv, unregistration};
 use signpost_namesrv::routes::command::RouteOutcome::Registered;
 use signpost_namesrv::routes::command::*;
 use signpost_namesrv::routes::{RouteTables, RouteView};

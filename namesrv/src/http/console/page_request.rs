@@ -96,11 +96,6 @@ impl PageRequest {
         Instant::now() + PATIENCE
     }
 
-    /// When a call is due that begins now.
-    pub(super) fn due(&self) -> Instant {
-        Instant::now() + self.api.service.config.timings.call_timeout
-    }
-
     /// The tables with all that was acknowledged. Without a quorum they are this replica's, and come with a warning.
     pub(super) async fn tables(&self) -> Result<(Arc<View>, Markup), ServiceError> {
         let reads = self.api.service.reads();

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::de::{self, DeserializeOwned, Deserializer, Visitor};
 use signpost_api as types;
-use signpost_namesrv::fake_log::registration;
+use signpost_namesrv::fake_log::{mapping, registration};
 use signpost_namesrv::routes::command::{QueueMapping, Register, RouteCommand};
 
 use super::assert_same;
@@ -86,19 +86,10 @@ fn each_schema_has_the_fields_of_the_type_with_its_name() {
 #[tokio::test(start_paused = true)]
 async fn a_route_with_all_that_stock_brokers_can_add_is_described() {
     let api = TestApi::start_with(|config| config.order_message_enable = true);
-    let mapping = QueueMapping {
-        bname: "broker-a".into(),
-        curr_id_map: [(0, 0)].into(),
-        dirty: false,
-        epoch: 5,
-        scope: "__global__".into(),
-        topic: "T".into(),
-        total_queues: 1,
-    };
     api.log.apply(RouteCommand::Register(Register {
         zone: Some("north".into()),
         filter_servers: Some(vec!["filter:1".into()]),
-        mappings: [("T".into(), mapping)].into(),
+        mappings: [("T".into(), mapping("broker-a", 5))].into(),
         ..registration("broker-a", 1, &["T"])
     }));
     api.put("/v1/kv/ORDER_TOPIC_CONFIG/T", r#"{"value":"broker-a:4"}"#).await;

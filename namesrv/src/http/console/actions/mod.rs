@@ -86,16 +86,14 @@ impl ConsoleAction {
         caller: &AdmittedCaller,
         tables: &RouteTables,
     ) -> Result<Plan, ServiceError> {
-        let fields = &request.fields;
+        let (fields, service) = (&request.fields, &request.api.service);
         match self {
             Self::PutTopic => plans::put_topic(fields, tables),
             Self::DeleteTopic => plans::delete_topic(fields, tables),
-            Self::Drain => {
-                plans::drain(fields, tables, request.api.service.config.order_message_enable)
-            }
+            Self::Drain => plans::drain(fields, tables, service.config.order_message_enable),
             Self::EndDrain => plans::end_drain(fields, tables),
-            Self::ReleaseAlarm => plans::release(fields, &caller.alarms(request.due()).await?),
-            Self::Transfer => plans::transfer(fields, &request.api.service.status()),
+            Self::ReleaseAlarm => plans::release(fields, &caller.alarms(service.deadline()).await?),
+            Self::Transfer => plans::transfer(fields, &service.status()),
         }
     }
 
@@ -128,7 +126,7 @@ impl ConsoleAction {
             if fingerprint != request.fields.text("seen") {
                 status = StatusCode::CONFLICT;
             } else {
-                match plan.call.make(request, caller).await {
+                match plan.call.make(caller).await {
                     Ok((notice, next)) => {
                         login.replace_notice(Some(notice));
                         let next = next.as_deref().unwrap_or(section.path());
@@ -183,10 +181,9 @@ impl ServiceCall {
     /// Makes the call. Returns what the visitor is told, and where, unless that is the action's own section.
     async fn make(
         &self,
-        request: &PageRequest,
         caller: &AdmittedCaller,
     ) -> Result<(Markup, Option<String>), ServiceError> {
-        let due = request.due();
+        let due = caller.service().deadline();
         let said = match self {
             Self::ChangeTopic { topic, change } => {
                 let changed = caller.change_topic(topic.clone(), change.clone(), due).await?;

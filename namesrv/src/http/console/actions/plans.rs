@@ -12,7 +12,6 @@ use super::super::parts::{
     ROWS, count, counted, duration, name, permission, sentence, some_names, table,
 };
 use super::{Plan, ServiceCall};
-use crate::access::ACCESS_VERSION;
 use crate::alarms::{MASS_EXPIRY, NAME_IN_TWO_CLUSTERS, check_releasable};
 use crate::answers::{Alarm, TopicChange, milliseconds};
 use crate::errors::{Missing, ServiceError, Unavailable};
@@ -199,10 +198,8 @@ pub(super) fn drain(fields: &Fields, tables: &RouteTables, with_order_conf: bool
     if tables.broker(broker).is_none() && tables.drain(broker).is_none() {
         return Err(ServiceError::NotFound(Missing::Broker(broker.to_owned())));
     }
-    let (force, current) = (fields.given("force").is_some(), tables.cluster_version());
-    if current < ACCESS_VERSION {
-        return Err(Unavailable::ClusterVersion { current }.into());
-    }
+    tables.require_finished_upgrade()?;
+    let force = fields.given("force").is_some();
     let refusal = run_blocking(|| refuse_unsafe_drain(tables, broker, with_order_conf)).err();
     let preview = html! {
         p {
