@@ -9,7 +9,7 @@ use tokio::sync::watch;
 
 use crate::call::{Request, RequestKind, Shared};
 use crate::connection::RawAnswer;
-use crate::options::{Options, OptionsError, check_scheme, parse_replica};
+use crate::options::{DURATION_MAX, Options, OptionsError, check_scheme, parse_replica};
 use crate::outcome::{Answer, CallError};
 use crate::session::History;
 use crate::transport::{Dial, TcpDialer};
@@ -60,7 +60,7 @@ impl Client {
     /// As [`Client::new`].
     pub fn with_dialer<I: IntoIterator<Item: AsRef<str>>>(
         replicas: I,
-        options: Options,
+        mut options: Options,
         dialer: Arc<dyn Dial>,
     ) -> Result<Self, OptionsError> {
         let mut authorities = Vec::new();
@@ -74,7 +74,9 @@ impl Client {
         if authorities.is_empty() {
             return Err(OptionsError::NoReplica);
         }
-        let call_timeout = options.call_timeout;
+        let call_timeout = options.call_timeout.min(DURATION_MAX);
+        options.attempt_timeout = options.attempt_timeout.min(DURATION_MAX);
+        options.hedge_after = options.hedge_after.min(DURATION_MAX);
         // A caller that names a single replica may mean just this one. And each replica has its own admin token.
         let is_of_cluster = authorities.len() > 1 && options.admin_token.is_none();
         let shared = Shared::new(authorities, options, dialer, Arc::default());
@@ -94,7 +96,7 @@ impl Client {
     /// The same client with another deadline for its calls.
     #[must_use]
     pub fn with_timeout(&self, call_timeout: Duration) -> Self {
-        Self { shared: Arc::clone(&self.shared), call_timeout }
+        Self { shared: Arc::clone(&self.shared), call_timeout: call_timeout.min(DURATION_MAX) }
     }
 
     /// The deadline of a call.

@@ -41,7 +41,7 @@ pub use client::backup::BackupDownload;
 pub use client::{BrokerIdentity, CallResult, Claim, Client, EventQuery, ReadMode};
 pub use keeper::{Incarnations, LeaseKeeper, LeaseOptions, LeaseStatus};
 pub use lease::{StopCause, TopicChange};
-pub use options::{Options, OptionsError};
+pub use options::{DURATION_MAX, Options, OptionsError};
 pub use outcome::{Answer, CallError, Cause, Consistency, Freshness};
 pub use session::History;
 /// The bodies and headers of the HTTP API.

@@ -6,6 +6,9 @@ use smart_default::SmartDefault;
 
 use crate::types::Secret;
 
+/// Longer timeouts and intervals count as this one, a year. So `Duration::MAX` can stand for "no limit".
+pub const DURATION_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
+
 /// Deadlines and limits of a client.
 #[derive(Debug, Clone, SmartDefault)]
 pub struct Options {

@@ -240,7 +240,7 @@ impl WatchTask {
                 answered = self.client.shared.attempt_once(&request, Arc::clone(&endpoint)) => answered,
                 Err(cause) = self.probe(&endpoint, begun) => Err(cause),
                 _ = wanted.changed() => return,
-                () = sleep_until(begun + self.options.poll) => return,
+                () = sleep_until(begun + self.options.poll.min(crate::DURATION_MAX)) => return,
             };
             match answered.and_then(RawAnswer::parse) {
                 Ok(answer) => self.publish(topics, generation, answer),

@@ -79,6 +79,7 @@ impl Client {
         if timeout.is_zero() || route_poll.is_zero() {
             return Err(Error::Invalid("timeout and route_poll must be above zero".into()));
         }
+        let timeout = timeout.min(signpost_client::DURATION_MAX);
         let addresses = addresses.split([',', ';']).map(str::trim).filter(|one| !one.is_empty());
         let addresses: Vec<String> = addresses.map(str::to_owned).collect();
         let urls = addresses.iter().filter(|address| address.contains("://")).count();

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt};
 use parking_lot::Mutex;
-use signpost_client::RouteTable;
+use signpost_client::{DURATION_MAX, RouteTable};
 use signpost_remoting::body::heartbeat::{Heartbeat, ProducerData};
 use signpost_remoting::broker::{QueueHeader, UnregisterClientHeader};
 use signpost_remoting::{RemotingCommand, request, response};
@@ -25,7 +25,7 @@ const CONCURRENCY: usize = 64;
 
 impl Brokers {
     /// Sends heartbeats (code 34) to the masters until `stop`, and then unregisters the producer (35). Source: RocketMQ
-    /// `MQClientInstance.sendHeartbeatToAllBroker`; unlike there, a broker that enters a route gets a heartbeat at once.
+    /// `MQClientInstance.sendHeartbeatToAllBroker`; unlike there, a broker that enters a route does not wait for the interval.
     pub(crate) async fn keep_registered(
         mut self,
         group: String,
@@ -91,7 +91,8 @@ impl Brokers {
                 let first = QueueHeader { topic: topic.to_owned(), queue_id: 0 };
                 let probe =
                     RemotingCommand::request(request::GET_MAX_OFFSET).with_ext(first.to_ext());
-                let answered = self.invoke(&broker, address, probe, detector.timeout).await;
+                let timeout = detector.timeout.min(DURATION_MAX);
+                let answered = self.invoke(&broker, address, probe, timeout).await;
                 if answered.is_ok_and(|answer| answer.code == response::SUCCESS) {
                     faults.lock().reached(&broker);
                 }

@@ -130,12 +130,15 @@ impl ProducerConfig {
         if self.send_timeout.is_zero() || self.attempt_timeout.is_zero() {
             return wrong("send_timeout, attempt_timeout", "expected more than nothing");
         }
+        if self.default_topic.is_empty() {
+            return wrong("default_topic", "expected the name of a topic, such as TBW102");
+        }
         if !(1..=0xFFFF).contains(&self.default_topic_queue_nums) {
             return wrong("default_topic_queue_nums", "expected 1 to 65535");
         }
         let places = 1..=Semaphore::MAX_PERMITS.min(u32::MAX as usize);
         if !places.contains(&self.max_in_flight) {
-            return wrong("max_in_flight", "expected at least 1");
+            return wrong("max_in_flight", "expected at least 1, and less than 2^32");
         }
         if !places.contains(&self.max_in_flight_bytes) {
             return wrong("max_in_flight_bytes", "expected at least 1, and less than 4 GiB");

@@ -83,7 +83,7 @@ impl FaultTable {
 
     /// Records how an attempt ended. A broker that is not `reachable` stays so until a probe or an answer shows otherwise.
     pub(crate) fn record(&mut self, broker: &str, took: Duration, reachable: bool, now: Instant) {
-        let available_at = now + self.rules.duration(took);
+        let available_at = now + self.rules.duration(took).min(signpost_client::DURATION_MAX);
         let fault = self.brokers.entry(broker.to_owned());
         let fault = fault.or_insert(Fault { available_at, reachable });
         fault.available_at = fault.available_at.max(available_at);

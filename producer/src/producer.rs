@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU16;
 
 use parking_lot::Mutex;
-use signpost_client::{Client as Names, RouteTable, RouteWatch};
+use signpost_client::{Client as Names, DURATION_MAX, RouteTable, RouteWatch};
 use signpost_remoting::message::id::Process;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
@@ -66,8 +66,10 @@ impl Producer {
     ///
     /// # Errors
     /// When the configuration cannot work.
-    pub fn with_routes(watch: RouteWatch, config: ProducerConfig) -> Result<Self, ConfigError> {
+    pub fn with_routes(watch: RouteWatch, mut config: ProducerConfig) -> Result<Self, ConfigError> {
         config.check()?;
+        config.send_timeout = config.send_timeout.min(DURATION_MAX);
+        config.attempt_timeout = config.attempt_timeout.min(DURATION_MAX);
         let seed = config.seed.unwrap_or_else(|| RandomState::new().build_hasher().finish());
         // Producers that start together do not all begin with the same queue.
         let routes = Routes::new(watch, &config, (seed >> 48) as usize);
@@ -78,7 +80,7 @@ impl Producer {
             Brokers { client, hooks: config.hooks.rpc.clone(), routes: routes.watch.changes() };
         let client_id = format!("{}@{pid}#{seed}", config.client_ip);
         let (background, stop) = (TaskTracker::new(), CancellationToken::new());
-        let (group, interval) = (config.group.clone(), config.heartbeat_interval);
+        let (group, interval) = (config.group.clone(), config.heartbeat_interval.min(DURATION_MAX));
         background.spawn(brokers.clone().keep_registered(group, client_id, interval, stop.clone()));
         let faults = config.fault_avoidance.clone();
         let faults = faults.map(|rules| Arc::new(Mutex::new(FaultTable::new(rules))));

@@ -29,7 +29,8 @@ pub struct EventQuery {
 impl Client {
     /// `GET /v1/history`: changes of brokers, topics, KV configuration, access control and members.
     pub async fn events(&self, query: &EventQuery, mode: ReadMode) -> CallResult<Events> {
-        let wait = (!query.wait.is_zero()).then(|| format!("{}ms", query.wait.as_millis()));
+        let duration = query.wait.min(crate::DURATION_MAX);
+        let wait = (!duration.is_zero()).then(|| format!("{}ms", duration.as_millis()));
         let request = mode
             .request("/v1/history")
             .by_admin()
@@ -40,7 +41,7 @@ impl Client {
             .optional("topic", query.topic.as_ref())
             .optional("broker", query.broker.as_ref());
         let history_bound = request.history_bound || query.after.is_some();
-        self.json(&Request { wait: query.wait, history_bound, ..request }).await
+        self.json(&Request { wait: duration, history_bound, ..request }).await
     }
 
     /// `GET /v1/explain/{topic}`: why it has no route, or why its route is as it is.

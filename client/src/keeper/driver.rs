@@ -20,8 +20,6 @@ const REGISTER_TIMEOUT: Duration = Duration::from_secs(10);
 const MIN_HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(100);
 /// No registration has this epoch, because the first log entry is the cluster's bootstrap.
 const NO_EPOCH: u64 = 1;
-/// Longer than any process lives.
-const NEVER: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// The state of a registration.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -83,7 +81,7 @@ impl Driver {
                     return;
                 }
                 Step::WaitUntil(at) => {
-                    let until = self.origin + at.min(now + NEVER);
+                    let until = self.origin + at.min(now + crate::DURATION_MAX);
                     tokio::select! {
                         () = sleep_until(until) => {}
                         Some(command) = self.inbox.recv() => self.obey(command),

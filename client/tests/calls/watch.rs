@@ -36,6 +36,18 @@ async fn watching(replicas: usize, options: WatchOptions) -> (FakeCluster, Route
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_largest_duration_stands_for_no_limit() {
+    let [call_timeout, attempt_timeout, hedge_after, poll] = [Duration::MAX; 4];
+    let options = Options { call_timeout, attempt_timeout, hedge_after, ..Options::default() };
+    let fake = cluster_with_route(3);
+    let watch = fake.client(options).watch(["t"], WatchOptions { poll, ..Default::default() });
+    for broker in ["b", "c"] {
+        fake.put_route("t", &[(broker, "h:2")]);
+        until(watch.as_ref().unwrap(), is("t", broker)).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_change_arrives_at_once_and_one_request_waits_for_all() {
     let fake = FakeCluster::new(3);
     fake.put_route("t1", &[("a", "h:1")]);

@@ -34,8 +34,10 @@ async fn all_masters_of_the_topics_in_use_are_told_and_at_the_end_too() {
 }
 
 #[tokio::test]
-async fn a_broker_that_enters_a_route_is_told_at_once_and_no_hung_one_holds_up_the_others() {
-    let stage = stage(1, config()).await;
+async fn a_broker_that_enters_a_route_is_told_although_no_time_limit_ever_ends() {
+    let [heartbeat_interval, send_timeout, attempt_timeout] = [Duration::MAX; 3];
+    let endless = ProducerConfig { heartbeat_interval, send_timeout, attempt_timeout, ..config() };
+    let stage = stage(2, endless).await;
     stage.send("x").await.unwrap();
     until_true("the first", || !stage.brokers[0].requests(HEART_BEAT).is_empty()).await;
     stage.brokers[0].set(Mode::Hung);

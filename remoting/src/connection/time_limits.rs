@@ -80,7 +80,7 @@ impl TimeLimits {
 
     /// Sets the timer to go off after this time at the latest.
     fn check_within(&mut self, time: Duration) {
-        let due = Instant::now() + time;
+        let Some(due) = Instant::now().checked_add(time) else { return };
         if due < self.timer.deadline() {
             self.timer.as_mut().reset(due);
             self.must_poll = true;
@@ -105,7 +105,7 @@ impl TimeLimits {
                 (self.incomplete_since, frame_time, CloseReason::SlowWriter(frame_time)),
                 (Some(self.last_active), idle, CloseReason::Idle(idle)),
             ] {
-                let Some(due) = since.map(|since| since + limit) else { continue };
+                let Some(due) = since.and_then(|since| since.checked_add(limit)) else { continue };
                 if due <= now {
                     return Poll::Ready(reason);
                 }
