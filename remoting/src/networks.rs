@@ -42,6 +42,9 @@ impl FromStr for Network {
             None => (text.trim(), None),
         };
         let first: IpAddr = address.parse().map_err(|_| EXPECTED.to_owned())?;
+        if first != first.to_canonical() {
+            return Err(format!("write {first} as an IPv4 address: {}", first.to_canonical()));
+        }
         let bits = if first.is_ipv4() { 32 } else { 128 };
         let prefix = prefix.map_or(Ok(bits), str::parse).ok();
         let network = prefix.and_then(|prefix| IpNet::new(first, prefix).ok());
@@ -89,6 +92,7 @@ mod tests {
             ("fd00::/129", "0 to 128"),
             ("10.0.0.0/", "0 to 32"),
             ("10.0.0.0/-1", "0 to 32"),
+            ("::ffff:10.0.0.1", "as an IPv4 address: 10.0.0.1"),
             ("10.1.2.3/8", "write 10.0.0.0/8"),
         ] {
             let error = text.parse::<Network>().expect_err(text);
