@@ -97,8 +97,9 @@ impl NameService {
                 check_number("credentials", others + 1, CREDENTIALS_MAX)
             }
             AccessChange::AddProof { credential, proof } => {
-                let proofs = table.credential(credential).map_or(0, |known| known.proofs.len());
-                check_number("proofs", proofs + 1, PARTS_MAX)?;
+                let (label, known) = (proof.label(), table.credential(credential).into_iter());
+                let others = known.flat_map(|of| of.proofs.keys()).filter(|has| ***has != *label);
+                check_number("proofs", others.count() + 1, PARTS_MAX)?;
                 match proof {
                     Proof::SigningKey { access_key, secret } => {
                         let secret = check_key(credential, access_key, secret)?;

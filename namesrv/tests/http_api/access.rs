@@ -112,6 +112,16 @@ async fn the_log_names_who_has_changed_the_members() {
     signpost_testkit::assert_contains(&line, &parts);
 }
 
+#[tokio::test(start_paused = true)]
+async fn the_last_proof_that_a_credential_may_have_can_be_added_again() {
+    let api = TestApi::secured().await;
+    for (number, status) in (2..=100).map(|number| (number, 200)).chain([(101, 400), (100, 200)]) {
+        let add =
+            format!(r#"POST /v1/access/credentials/reader/proofs {{"certificate":"c{number}"}}"#);
+        assert_eq!(api.request(&add).token().send().await.status, status, "{number}");
+    }
+}
+
 #[tokio::test]
 async fn a_revoked_token_is_refused_on_an_open_connection() {
     let served = serving_api(TestApi::enforced().await, PortSecurity::Plain).await;
