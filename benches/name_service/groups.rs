@@ -58,7 +58,7 @@ pub(crate) async fn run(options: &GroupsArgs) -> Result<()> {
     for (what, with_leader) in [("a master ends", false), ("a master and the leader end", true)] {
         let mut times_ms = Vec::new();
         for _ in 0..options.rounds {
-            let [master, slave] = pairs.pop().ok_or("there are fewer groups than rounds")?;
+            let [master, slave] = pairs.pop().ok_or("each round needs two groups")?;
             let (leader, _) = cluster.leader().await;
             let begun = Instant::now();
             if with_leader {

@@ -1,4 +1,4 @@
-//! Every decoder of this crate, each with an input that it takes.
+//! The decoders of this crate, each with an input that it takes. One macro makes all typed headers, so not all are listed.
 
 use bytes::{Bytes, BytesMut};
 use signpost_remoting::body::assignment::AssignmentQuery;
@@ -6,7 +6,7 @@ use signpost_remoting::body::consumers::{ConsumerIds, LockBatch};
 use signpost_remoting::body::heartbeat::{FilterCheck, Heartbeat, Subscription};
 use signpost_remoting::body::{
     ClusterInfo, DataVersion, KvTable, MemberGroupAnswer, RegisterBody, SubscriptionGroup,
-    TopicConfig, TopicList, TopicQueueMappingInfo, TopicRouteData,
+    TopicConfig, TopicList, TopicQueueMappingInfo, TopicRouteData, stats,
 };
 use signpost_remoting::message::{StoredMessage, batch, id, properties};
 use signpost_remoting::send::{SendHeader, SendResponse};
@@ -156,6 +156,10 @@ fn client_bodies() -> Vec<Decoder> {
     ];
     let tags = decoder("tag expression", Form::Binary, of_tags, "TagA || TagB || TagC");
     all.push(Decoder { refuses: false, ..tags });
+    let has_member =
+        |b: &[u8]| stats::members_offsets(&[("@".into(), b.into())].into()).contains(&b'@');
+    let offsets = r#"{"messageQueueTable":{{"brokerName":"b\"}","queueId":0,"topic":"T"}:5}}"#;
+    all.push(decoder("a consumer's offsets", Form::Json, has_member, offsets));
     all
 }
 

@@ -3,7 +3,7 @@
 //!
 //! | file | holds |
 //! | --- | --- |
-//! | [`decoders`] | every decoder of this crate, each with an input that it takes |
+//! | [`decoders`] | the decoders of this crate, each with an input that it takes |
 //! | [`inputs`] | bad inputs made of good ones, and generated ones |
 //! | [`dense`] | those that are few bytes and would be much more once they are read |
 //! | [`large`] | the largest and the densest that stock peers send |
