@@ -214,18 +214,6 @@ pub struct BrakeConfig {
     pub missing_min: usize,
 }
 
-impl Default for Limits {
-    fn default() -> Self {
-        defaults()
-    }
-}
-
-impl Default for BrakeConfig {
-    fn default() -> Self {
-        defaults()
-    }
-}
-
 fn parse_host_name(text: &str) -> Result<String, &'static str> {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b".-_".contains(&byte);
     let is_name = !text.is_empty() && text.bytes().all(is_plain);
@@ -241,8 +229,8 @@ impl NodeConfig {
             node_id,
             cluster_name: cluster_name.into(),
             timings: defaults(),
-            limits: Limits::default(),
-            brake: BrakeConfig::default(),
+            limits: defaults(),
+            brake: defaults(),
             order_message_enable: false,
             remoting: defaults(),
         }
@@ -317,7 +305,7 @@ mod tests {
     #[test]
     fn defaults_are_valid_and_each_wrong_setting_is_named() {
         NodeConfig::new(1, "c").validate().expect("the defaults fit together");
-        let reads_and_heartbeats = 2 * Limits::default().reads_waiting;
+        let reads_and_heartbeats = 2 * defaults::<Limits>().reads_waiting;
         assert!(reads_and_heartbeats < signpost_raft::rounds::WAITING_MAX, "the scanner has room");
         type Spoil = fn(&mut NodeConfig);
         let cases: [(&str, Spoil); 9] = [

@@ -27,7 +27,7 @@ async fn administered(settings: Settings) -> (Certificates, Cluster, Client) {
     let certificates = Certificates::create().await;
     let cluster = Cluster::upgraded(settings.certified(&certificates)).await;
     cluster.access("add ops --role admin --certificate-name ops.client.signpost").await.ok();
-    let ops = cluster.encrypted_client(&certificates.issue(OPS).await, Default::default());
+    let ops = cluster.encrypted_client(&certificates.issue(OPS).await);
     (certificates, cluster, ops)
 }
 

@@ -42,7 +42,7 @@ async fn a_replica_that_moves_while_another_is_down_makes_the_quorum_whole() {
         let mut cluster = Cluster::start(Settings::default().allow(NOT_TOLD)).await;
         let (leader, [moving, third]) = cluster.roles().await;
         // A replica that is killed right after the bootstrap may not have stored yet that it is a member.
-        cluster.terminate(moving).ended().await;
+        cluster.take(moving).try_stop().await;
         // It lacks this entry, so it cannot be elected. The one that can has only its former address.
         cluster.client().put_kv("ns", "key", "before", None).await.expect("a write");
         cluster.kill(if is_leader_down { leader } else { third });

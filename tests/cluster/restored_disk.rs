@@ -18,7 +18,7 @@ async fn a_replica_on_an_older_copy_of_its_disk_catches_up_under_the_same_leader
     client.put_kv("ns", "key", "old", None).await.expect("written");
     cluster.same_everywhere(KEY, |seen| seen.text().contains("old")).await;
 
-    cluster.terminate(restored).ended().await;
+    cluster.take(restored).try_stop().await;
     let (disk, copy) = (cluster.data_dir(restored), cluster.path("copy"));
     copy_directory(&disk, &copy);
     cluster.start_replica(restored).await;
@@ -30,7 +30,7 @@ async fn a_replica_on_an_older_copy_of_its_disk_catches_up_under_the_same_leader
     cluster.same_everywhere(KEY, |seen| seen.text().contains("new")).await;
     cluster.converged().await;
 
-    cluster.terminate(restored).ended().await;
+    cluster.take(restored).try_stop().await;
     copy_directory(&copy, &disk);
     cluster.start_replica(restored).await;
     let local = format!("{KEY}?consistency=local");

@@ -2,14 +2,14 @@
 //! one replica's applies slowed down, and the leader stopped, deposed and resumed. And the same
 //! test on a build whose follower reads without waiting.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use signpost_client::{Client, Options};
+use signpost_client::Client;
+use signpost_local::process::PLANTED;
 use signpost_testkit::wait::until;
 use tokio::time::sleep;
 
@@ -92,11 +92,11 @@ async fn watch(
     what: &str,
     enough: impl Fn(&Seen) -> bool,
 ) -> Arc<Seen> {
-    let planted = BTreeMap::from([(SLOW, planted.to_owned())]);
-    let cluster = Cluster::start(Settings { planted, ..Settings::default() }).await;
+    let cluster = Cluster::prepare(Settings::default()).await;
+    cluster.replan(SLOW, |plan| plan.environment = [(PLANTED.into(), planted.into())].into());
+    cluster.start_all().await;
     let seen = Arc::new(Seen::default());
-    let patient = Options { call_timeout: Duration::from_secs(20), ..Options::default() };
-    let tools = (cluster.client_with(patient), Arc::clone(&seen));
+    let tools = (cluster.client().with_timeout(Duration::from_secs(20)), Arc::clone(&seen));
     let writer = Load::with(tools, 1, |(client, seen), _, turn| write(client, turn + 1, seen));
     writer.until_more(1).await;
     // A leader's reads wait for nobody's applies but its own, so its slowness would show nothing.

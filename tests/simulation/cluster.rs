@@ -93,18 +93,17 @@ impl Cluster {
         self.nodes[&id].stop.lock().cancel();
     }
 
-    /// Changes how a replica's disk behaves.
-    pub(crate) fn tamper(&self, id: NodeId, tamper: impl FnOnce(&SimulatedDisk)) {
-        tamper(&self.nodes[&id].disk.lock());
+    /// A handle of a replica's disk.
+    pub(crate) fn disk(&self, id: NodeId) -> SimulatedDisk {
+        self.nodes[&id].disk.lock().clone()
     }
 
     /// Makes a disk well again. If it has failed meanwhile, its replica starts again on what it kept.
     /// Returns whether it had.
     pub(crate) fn heal(&self, world: &mut World, id: NodeId, loss: Loss) -> bool {
-        let node = &self.nodes[&id];
-        let disk = node.disk.lock().clone();
+        let disk = self.disk(id);
         disk.heal();
-        disk.set_sync_latency(Some(node.sync_latency.clone()));
+        disk.set_sync_latency(Some(self.nodes[&id].sync_latency.clone()));
         let failed = disk.failures() > 0;
         if failed {
             self.crash(world, id, Death::Killed, loss);

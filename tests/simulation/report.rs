@@ -33,22 +33,19 @@ pub(crate) struct Report {
 
 impl fmt::Display for Report {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "seed {}:", self.seed)?;
-        for (name, times) in &self.counters.0 {
+        let Self { seed, counters, violations, fingerprint } = self;
+        write!(formatter, "seed {seed}:")?;
+        for (name, times) in &counters.0 {
             write!(formatter, " {name} {times},")?;
         }
-        write!(formatter, " history {}", self.fingerprint)?;
-        for Violation { check, text } in &self.violations {
+        write!(formatter, " history {fingerprint}")?;
+        for Violation { check, text } in violations {
             write!(formatter, "\n  VIOLATION ({check}): {text}")?;
         }
-        if !self.violations.is_empty() {
+        if !violations.is_empty() {
             let command = "cargo test --workspace --test simulation seeds -- --nocapture";
-            let access = if crate::access::is_enforced(self.seed) { "enforced" } else { "open" };
-            write!(
-                formatter,
-                "\n  again: SIGNPOST_ACCESS={access} {SEED}={} {command}",
-                self.seed
-            )?;
+            let access = if crate::access::is_enforced(*seed) { "enforced" } else { "open" };
+            write!(formatter, "\n  again: SIGNPOST_ACCESS={access} {SEED}={seed} {command}")?;
         }
         Ok(())
     }

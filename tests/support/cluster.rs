@@ -15,7 +15,6 @@ use signpost_local::cluster::LocalCluster;
 use signpost_local::log::tail;
 use signpost_local::plan::{CommandOptions, Membership, ReplicaPlan};
 use signpost_local::ports::Ports;
-use signpost_local::process::PLANTED;
 use signpost_raft::store::journal::read_journal;
 use tempfile::TempDir;
 use tokio::sync::RwLock;
@@ -121,9 +120,7 @@ impl Cluster {
             let dir = certificates.dir(&format!("replica {id}")).display().to_string();
             options.insert("tls-dir".to_owned(), dir);
         }
-        let planted = self.settings.planted.get(&id).cloned();
-        let mut environment = self.settings.environment.clone();
-        environment.extend(planted.map(|names| (PLANTED.to_owned(), names)));
+        let environment = self.settings.environment.clone();
         self.local.plan_replica(id, ReplicaPlan { membership, options, environment, ..plan });
     }
 

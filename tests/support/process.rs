@@ -49,10 +49,15 @@ impl Process {
         self.0.terminate().expect("our own child");
     }
 
-    /// SIGTERM, and its end, which must be a success.
-    pub(crate) async fn stop(&mut self) {
+    /// Sends SIGTERM, and returns how it has ended.
+    pub(crate) async fn try_stop(&mut self) -> ExitStatus {
         self.terminate();
-        let end = self.ended().await;
+        self.ended().await
+    }
+
+    /// The same, and its end must be a success.
+    pub(crate) async fn stop(&mut self) {
+        let end = self.try_stop().await;
         assert!(end.success(), "{}: {end}", self.name());
     }
 

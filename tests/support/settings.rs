@@ -25,8 +25,6 @@ pub(crate) struct Settings {
     pub(crate) environment: BTreeMap<String, String>,
     /// Certificates of the replicas. `None` means that they speak plain text.
     pub(crate) certificates: Option<Certificates>,
-    /// Bugs and faults planted in certain replicas.
-    pub(crate) planted: BTreeMap<u64, String>,
     /// Fragments of warnings that belong to what the test does.
     pub(crate) allowed: Vec<&'static str>,
 }
@@ -40,7 +38,6 @@ impl Default for Settings {
             options: options([("cluster-id", "test"), ("lease-ttl", "60s")]),
             environment: BTreeMap::new(),
             certificates: None,
-            planted: BTreeMap::new(),
             allowed: Vec::new(),
         };
         settings.scan_every(Duration::from_millis(100))

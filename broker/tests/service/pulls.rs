@@ -64,11 +64,10 @@ async fn a_held_pull_is_answered_by_the_next_message_and_not_by_others() {
 async fn a_stop_answers_those_who_wait() {
     let stage = Stage::with_messages("T", 0, &["x"]).await;
     let consumer = stage.consumer(&["T"]).await;
-    let (held, waiting) = (consumer.pull_held("T", 0, 1, 30_000), consumer.pull("T", 0, 0));
-    let mut held = std::pin::pin!(held);
+    let mut held = std::pin::pin!(consumer.pull_held("T", 0, 1, 30_000));
     tokio::select! {
         pulled = &mut held => panic!("{pulled:?}"),
-        pulled = waiting => assert_eq!(pulled.code, 0),
+        pulled = consumer.pull("T", 0, 0) => assert_eq!(pulled.code, 0),
     }
     let begun = Instant::now();
     let (pulled, exit) = tokio::join!(held, stage.broker.shutdown());
@@ -94,13 +93,12 @@ async fn tags_are_filtered_here_by_their_hash() {
     let none = consumer.pull("T", 0, 3).await;
     assert_eq!((none.code, &*none.remark, none.next), (20, "NO_MATCHED_MESSAGE", 5));
     // Held, it passes over what it does not want.
-    let mut held = std::pin::pin!(consumer.pull_held("T", 0, 5, 20_000));
     let others = async {
         consumer.until_one_pull_is_held().await;
         store("C", "c3").await;
         store("B", "b2").await;
     };
-    let (pulled, ()) = tokio::join!(&mut held, others);
+    let (pulled, ()) = tokio::join!(consumer.pull_held("T", 0, 5, 20_000), others);
     assert_eq!((pulled.bodies(), pulled.next), (vec!["b2"], 7));
     // The subscription may stand in the request.
     let mut own = consumer.pull_header("T", 0, 0);
@@ -173,14 +171,9 @@ async fn messages_are_found_by_key_by_id_and_by_time() {
     let decode = |body: Bytes| signpost_remoting::message::StoredMessage::decode_all(body).unwrap();
 
     let by_key = async |key: &str, max: &str| {
-        let fields = [
-            ("topic", "T"),
-            ("key", key),
-            ("maxNum", max),
-            ("beginTimestamp", "0"),
-            ("endTimestamp", "9223372036854775807"),
-        ];
-        consumer.call(12, &fields).await
+        let fields = [("topic", "T"), ("key", key), ("maxNum", max)];
+        let any_time = [("beginTimestamp", "0"), ("endTimestamp", "9223372036854775807")];
+        consumer.call(12, &[&fields[..], &any_time].concat()).await
     };
     let found = by_key("k3", "32").await;
     assert_eq!(decode(found.body), [all[3].clone()]);

@@ -4,6 +4,7 @@ use std::io::Write as _;
 use std::path::PathBuf;
 
 use futures_util::future::join_all;
+use serde_json::json;
 use signpost_remoting::send::SendHeader;
 use signpost_remoting::{RemotingCommand, response};
 use signpost_testkit::requests::{command, frames, send};
@@ -20,13 +21,10 @@ fn at<'a>(index: &'a str, fields: &[(&'a str, &'a str)]) -> Vec<(&'a str, &'a st
 }
 
 /// A topic's route, with this many queues at the broker.
-fn route(queues: i32) -> String {
-    let at = |broker, queues| {
-        format!(
-            r#"{{"brokerName":"{broker}","perm":6,"readQueueNums":{queues},"writeQueueNums":{queues}}}"#
-        )
-    };
-    format!(r#"{{"queueDatas":[{},{}]}}"#, at("broker-b", 2), at("broker-a", queues))
+fn route(queues: i32, perm: u32) -> String {
+    let at =
+        |name, n| json!({"brokerName":name, "perm":perm, "readQueueNums":n, "writeQueueNums":n});
+    json!({"queueDatas": [at("broker-b", 2), at("broker-a", queues)]}).to_string()
 }
 
 #[tokio::test]
@@ -100,7 +98,7 @@ async fn without_automatic_creation_only_operators_create_topics() {
     assert_eq!(operator.call(17, &topic_fields("New", "2", "6")).await.code, 0);
     producer.store("New", 1, &["x"]).await;
     // One that was created in the name cluster is served as it was created there.
-    stage.names.set_route("Wide", &route(12));
+    stage.names.set_route("Wide", &route(12, 6));
     producer.store("Wide", 11, &["x"]).await;
     assert_eq!(producer.send("Wide", 12, "x").await.code, 1);
 }
@@ -113,7 +111,7 @@ async fn queues_beyond_the_known_ones_are_asked_for_before_a_message_is_refused(
     // The name cluster has four queues, too.
     assert_eq!(producer.send("T", 4, "too early").await.code, 1);
     for queues in [8, 12, 16] {
-        stage.names.set_route("T", &route(queues));
+        stage.names.set_route("T", &route(queues, 6));
         let sends = (0..queues).rev().map(|queue| producer.send("T", queue, "x"));
         let answers: Vec<RemotingCommand> = join_all(sends).await;
         let refused: Vec<_> = answers.iter().filter(|answer| answer.code != 0).collect();
@@ -126,10 +124,10 @@ async fn queues_beyond_the_known_ones_are_asked_for_before_a_message_is_refused(
 async fn a_route_that_is_read_only_does_not_take_the_write_permission_for_good() {
     let stage = Stage::start_knowing(Names::start().await, &["T"], &[]).await;
     stage.names.until("registered", |asked| !asked.registrations.is_empty()).await;
-    stage.names.set_route("T", &route(8).replace(r#""perm":6"#, r#""perm":4"#));
+    stage.names.set_route("T", &route(8, 4));
     stage.producer().store("T", 7, &["x"]).await;
-    for (perm, code) in [(r#""perm":4"#, response::NO_PERMISSION), (r#""perm":6"#, 0)] {
-        stage.names.set_route("New", &route(8).replace(r#""perm":6"#, perm));
+    for (perm, code) in [(4, response::NO_PERMISSION), (6, 0)] {
+        stage.names.set_route("New", &route(8, perm));
         assert_eq!(stage.producer().send("New", 7, "x").await.code, code);
     }
 }
@@ -148,7 +146,7 @@ async fn a_send_to_a_former_queue_does_not_undo_an_operator_s_change() {
     };
     stage.names.until("eight queues are registered", has_queues(8)).await;
     // Once the name cluster has heard of the change, its own later ones count again.
-    stage.names.set_route("T", &route(12));
+    stage.names.set_route("T", &route(12, 6));
     stage.producer().store("T", 11, &["x"]).await;
     stage.names.until("twelve queues are registered", has_queues(12)).await;
     stage.names.asked.lock().routes.clear();

@@ -10,7 +10,6 @@ use signpost_api::GroupRoles;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::reads::{Consistency, ReadOptions};
 use crate::routes::RouteTables;
 use crate::routes::command::BrokerName;
 use crate::routes::group::Group;
@@ -93,10 +92,8 @@ impl NameService {
                 continue;
             }
             sleep(PAUSE + PAUSE_PER_GROUP * groups).await;
-            let (min_index, deadline) = (Some(applied + 1), Instant::now() + LOOK_AT_LEAST_EVERY);
-            let next = ReadOptions { consistency: Consistency::Local, min_index, deadline };
             // After an error the next look comes after the pause.
-            let _ = self.reads.view(None, &next).await;
+            let _ = self.reads.reached(applied + 1, Instant::now() + LOOK_AT_LEAST_EVERY).await;
         }
     }
 }

@@ -21,7 +21,6 @@ use super::handlers::Admitted;
 use super::writing::{RETRY_INTERVAL, until_led};
 use super::{Handled, Shared, done};
 use crate::errors::{Missing, ServiceError, check_length};
-use crate::reads::{Consistency, ReadOptions};
 use crate::routes::command::QueueConfig;
 use crate::topics::routed_brokers;
 
@@ -42,9 +41,7 @@ pub(super) fn set_write_permission(
         if let Ok(WritePermHeader { broker_name }) = WritePermHeader::from_ext(&request.ext) {
             let set = || caller.set_write_permission(None, broker_name.clone(), writable, deadline);
             let written = until_led(deadline, set).await?;
-            let (consistency, min_index) = (Consistency::Local, Some(written.index));
-            let read = ReadOptions { consistency, min_index, deadline };
-            topics = match shared.service.reads().view(None, &read).await {
+            topics = match shared.service.reads().reached(written.index, deadline).await {
                 Ok(view) => view.tables.topics_of(&broker_name).count(),
                 // The permission is set, and only the count is not exact.
                 Err(_) => written.changed as usize,

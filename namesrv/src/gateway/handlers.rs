@@ -15,7 +15,6 @@ use super::{
 use crate::access::Need;
 use crate::errors::ServiceError;
 use crate::routes::RouteTables;
-use crate::routes::command::BrokerKey;
 use crate::service::AdmittedCaller;
 
 /// A request whose sender may make it.
@@ -117,7 +116,7 @@ pub(super) fn answer(
         let (what, limit) = ("bytes of body".into(), limit as u64);
         return Err(ServiceError::TooLarge { what, limit });
     }
-    let field = |name| request.ext.get(name).map(str::to_owned).ok_or(HeaderError::Missing(name));
+    let field = |name| request.ext.get(name).ok_or(HeaderError::Missing(name));
     let admit = |need: Need<'_>| shared.admit(connection, &request, &need);
     let (caller, answer) = match handler {
         Reader(answer) => {
@@ -135,9 +134,9 @@ pub(super) fn answer(
         Broker(InHeader | InElection, answer) => {
             let (name, cluster) = (field("brokerName")?, field("clusterName")?);
             // Whoever may speak for a master may speak for its slaves, too.
-            (admit(Need::broker(&BrokerKey { cluster, name, id: 0 })), answer)
+            (admit(Need::group(Some(cluster), name)), answer)
         }
-        Broker(WithoutCluster, answer) => (admit(Need::names(&[field("brokerName")?])), answer),
+        Broker(WithoutCluster, answer) => (admit(Need::group(None, field("brokerName")?)), answer),
         Broker(InRoute, answer) => {
             let names: Vec<_> = admin::queues_of(&request.body)?.into_keys().collect();
             (admit(Need::names(&names)), answer)

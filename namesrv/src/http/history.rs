@@ -11,7 +11,6 @@ use super::problem::HttpResult;
 use super::request::{ApiRequest, read_options};
 use crate::errors::{ServiceError, Unavailable};
 use crate::history::{self, Filter};
-use crate::reads::{Consistency, ReadOptions};
 
 /// How many events an answer has unless the caller says otherwise, and at most.
 const LIMIT: u64 = 100;
@@ -37,9 +36,7 @@ pub(super) async fn events(request: ApiRequest) -> HttpResult {
     // A caller who has missed changes is told so at once.
     while found.events.is_empty() && after >= Some(found.floor) && Instant::now() < wait {
         sleep(LOOK_INTERVAL).await;
-        let min_index = Some(found.next + 1);
-        let next = ReadOptions { consistency: Consistency::Local, min_index, deadline: wait };
-        match reads.view(None, &next).await {
+        match reads.reached(found.next + 1, wait).await {
             Ok(newer) => view = newer,
             Err(ServiceError::Unavailable(Unavailable::Behind { .. })) => break,
             Err(error) => return Err(error.into()),

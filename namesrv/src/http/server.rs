@@ -35,7 +35,7 @@ use crate::errors::ServiceError;
 pub struct ServeLimits {
     /// Connections that may be open at once. Requests on further ones wait a few seconds and are then refused, except
     /// those of health checks and operators, and the heartbeats of leases.
-    #[default(Limits::default().connections)]
+    #[default(signpost_options::defaults::<Limits>().connections)]
     pub connections_max: usize,
     /// How long a request's head may take to arrive, and how long a connection may be idle. It is closed after this
     /// time to twice this time.

@@ -79,17 +79,6 @@ impl Lease {
         let state = LeaseState::Live;
         Self { epoch, ttl, deadline: now + ttl, suspected: false, process_ended: false, state }
     }
-
-    /// Gives it its full ttl again.
-    fn restart(&mut self, now: Instant) {
-        self.deadline = now + self.ttl;
-        self.suspected = false;
-    }
-
-    /// Gives the lease its full ttl in a new term, because this replica does not know when it was last renewed.
-    fn begin_term(&mut self, now: Instant) {
-        *self = Self::new(self.epoch, self.ttl, now);
-    }
 }
 
 impl Leases {
@@ -127,7 +116,10 @@ impl Leases {
             self.term = term;
             self.has_unknown_expiries = false;
             self.confirmed_from = Some(started);
-            self.by_key.values_mut().for_each(|lease| lease.begin_term(now));
+            // Each lease gets its full ttl, because this replica does not know when it was last renewed.
+            for lease in self.by_key.values_mut() {
+                *lease = Lease::new(lease.epoch, lease.ttl, now);
+            }
             return RoundEffect::NewTerm;
         }
         let previous = self.confirmed_from.unwrap_or(started);
@@ -144,7 +136,8 @@ impl Leases {
         let mut extended = 0;
         for lease in self.by_key.values_mut().filter(|lease| gap > lease.ttl / 4) {
             extended += usize::from(lease.state == LeaseState::Live);
-            lease.restart(now);
+            lease.deadline = now + lease.ttl;
+            lease.suspected = false;
         }
         extended
     }

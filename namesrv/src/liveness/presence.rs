@@ -16,7 +16,6 @@ use super::address::{port_of, socket_of};
 use super::connections::{ConnectionId, LiveBroker};
 use super::evidence::Dialled;
 use crate::errors::{ServiceError, Unavailable};
-use crate::reads::{Consistency, ReadOptions};
 use crate::routes::command::BrokerKey;
 use crate::service::NameService;
 
@@ -59,10 +58,7 @@ impl NameService {
 
     /// The address of a live registration. This needs no leader, because brokers may end during an election, too.
     async fn address_of(&self, key: &BrokerKey, epoch: Index) -> Result<String, ServiceError> {
-        let deadline = Instant::now() + self.config.timings.call_timeout;
-        let read =
-            ReadOptions { consistency: Consistency::Local, min_index: Some(epoch), deadline };
-        let view = self.reads.view(None, &read).await?;
+        let view = self.reads.reached(epoch, self.deadline()).await?;
         let live = LiveBroker::of(&view.tables, key).filter(|live| live.epoch == epoch);
         Ok(live.ok_or(ServiceError::Expired)?.address.to_owned())
     }

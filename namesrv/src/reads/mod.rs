@@ -117,6 +117,16 @@ impl Reads {
         self.view(None, &ReadOptions { consistency, min_index: None, deadline }).await
     }
 
+    /// Reads this replica's tables when they have reached `index`. This needs no leader.
+    pub(crate) async fn reached(
+        &self,
+        index: Index,
+        deadline: Instant,
+    ) -> Result<Arc<View>, ServiceError> {
+        let consistency = Consistency::Local;
+        self.view(None, &ReadOptions { consistency, min_index: Some(index), deadline }).await
+    }
+
     /// The routes of these topics, all at one index. With a `wait`, it returns when one of them has changed.
     ///
     /// # Errors

@@ -7,6 +7,7 @@ mod registrations;
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
+use signpost_namesrv::routes::command::RouteOutcome::Refused;
 use signpost_namesrv::routes::command::*;
 
 pub(crate) use self::access::Entry;
@@ -130,9 +131,9 @@ impl Model {
             RouteCommand::Unregister(unregister) => self.unregister(index, unregister),
             RouteCommand::Expire(expire) | RouteCommand::ExpireAt { expire, .. } => {
                 match self.live.get(&expire.key) {
-                    None => RouteOutcome::Refused(Refusal::NotRegistered),
+                    None => Refused(Refusal::NotRegistered),
                     Some(live) if live.epoch != expire.epoch => {
-                        RouteOutcome::Refused(Refusal::Moved { epoch: live.epoch })
+                        Refused(Refusal::Moved { epoch: live.epoch })
                     }
                     Some(_) => {
                         self.remove(index, &expire.key, None);
@@ -142,8 +143,7 @@ impl Model {
             }
             RouteCommand::SetWritePermission { cluster, broker_name, writable } => {
                 if cluster.as_ref().is_some_and(|of| !self.is_in_cluster(of, broker_name)) {
-                    let broker_name = broker_name.clone();
-                    return RouteOutcome::Refused(Refusal::UnknownBroker { broker_name });
+                    return Refused(Refusal::UnknownBroker { broker_name: broker_name.clone() });
                 }
                 RouteOutcome::Written { changed: self.set_writable(broker_name, *writable) }
             }
@@ -185,7 +185,7 @@ impl Model {
         let before = self.drains.get(name).copied();
         let after = match change {
             DrainChange::Begin { .. } if before.is_none() && !self.brokers.contains_key(name) => {
-                return RouteOutcome::Refused(Refusal::UnknownBroker { broker_name: name.into() });
+                return Refused(Refusal::UnknownBroker { broker_name: name.into() });
             }
             DrainChange::Begin { .. } => Some(index),
             DrainChange::Count { counted, .. } if before != Some(*counted) => before,
@@ -199,8 +199,7 @@ impl Model {
 
     fn put_topic(&mut self, topic: &str, on: &BTreeMap<String, QueueConfig>) -> RouteOutcome {
         if let Some(unknown) = on.keys().find(|name| !self.brokers.contains_key(*name)) {
-            let broker_name = unknown.clone();
-            return RouteOutcome::Refused(Refusal::UnknownBroker { broker_name });
+            return Refused(Refusal::UnknownBroker { broker_name: unknown.clone() });
         }
         let mut changed = 0;
         for (name, config) in on {
@@ -232,7 +231,7 @@ impl Model {
         let before = rows.and_then(|rows| rows.get(key)).cloned();
         let modified = before.as_ref().map_or(0, |(_, modified)| *modified);
         if if_index.is_some_and(|expected| expected != modified) {
-            return RouteOutcome::Refused(Refusal::IndexMismatch { modified });
+            return Refused(Refusal::IndexMismatch { modified });
         }
         if before.as_ref().map(|(before, _)| before) == value {
             return RouteOutcome::Written { changed: 0 };

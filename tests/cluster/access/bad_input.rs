@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use signpost_client::types::AccessMode;
-use signpost_client::{CallError, Client, Options, ReadMode};
+use signpost_client::{CallError, Client, ReadMode};
 use signpost_local::usage::resident_memory;
 use signpost_testkit::wait::{until, until_seen};
 use signpost_tls::TlsClient;
@@ -35,8 +35,7 @@ async fn a_thousand_unfinished_handshakes_cost_little_memory_and_no_honest_clien
     raise_limit_on_open_files();
     let certificates = Certificates::create().await;
     let cluster = Cluster::start_alone(Settings::default().certified(&certificates)).await;
-    let honest = certificates.issue("client honest").await;
-    let honest = cluster.encrypted_client(&honest, Options::default());
+    let honest = cluster.encrypted_client(&certificates.issue("client honest").await);
     register(&honest, "broker", &["topic"], (1, 1)).await.expect("a write");
     let (leader, _) = cluster.leader().await;
     let memory = || resident_memory(cluster.pid(leader)).expect("it runs").0;
@@ -120,7 +119,7 @@ async fn a_certificate_that_has_ended_proves_nothing_and_is_named() {
     end(&certificates, OPS, "ops.client.signpost");
     let refusal = async || {
         // Each client reads the files anew.
-        let late = cluster.encrypted_client(&certificates.dir(OPS), Options::default());
+        let late = cluster.encrypted_client(&certificates.dir(OPS));
         register(&late, "broker", &[], (1, 2)).await.err().ok_or("it is accepted")
     };
     let is_named =

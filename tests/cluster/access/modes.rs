@@ -112,7 +112,7 @@ async fn brokers(cluster: &Cluster, certificates: &Certificates) -> (LeaseKeeper
         lease_ttl_ms: Some(LEASE.as_millis() as u64),
         ..registration("leased", &["leased"])
     };
-    let client = cluster.encrypted_client(&dir, Options::default());
+    let client = cluster.encrypted_client(&dir);
     (keep_as(client, "leased", registration).await, certificates.signing_client(&file))
 }
 
@@ -134,7 +134,7 @@ fn registering(
 
 /// Reads routes, of which each must be there each time.
 fn reading(cluster: &Cluster, topics: [&'static str; 2]) -> Load<()> {
-    let client = cluster.client_with(Options { call_timeout: PATIENCE, ..Options::default() });
+    let client = cluster.client().with_timeout(PATIENCE);
     Load::with(client, topics.len() as u64, move |client, topic, _| async move {
         let topic = topics[topic as usize];
         let route = client.route(topic, ReadMode::Linearizable).await.expect("a read");

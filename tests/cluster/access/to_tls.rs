@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use signpost_client::{Client, Options, ReadMode};
+use signpost_client::{Client, ReadMode};
 use signpost_testkit::wait::PATIENCE;
 use tokio::time::sleep;
 
@@ -25,9 +25,8 @@ async fn a_cluster_goes_from_plain_text_to_tls_alone_replica_by_replica() {
     let settings = Settings::default().allow("ERROR openraft::raft::raft_inner");
     let (certificates, cluster) = tokio::join!(Certificates::create(), Cluster::start(settings));
     let dir = certificates.issue("client reader").await;
-    let patient = Options { call_timeout: PATIENCE, ..Options::default() };
 
-    let load = registering_and_reading(cluster.client_with(patient.clone()), 1);
+    let load = registering_and_reading(cluster.client().with_timeout(PATIENCE), 1);
     let [first, second, last] = cluster.ids()[..] else { panic!("there are three") };
     for id in [first, second] {
         give_certificate(&cluster, &certificates, id).await;
@@ -38,7 +37,7 @@ async fn a_cluster_goes_from_plain_text_to_tls_alone_replica_by_replica() {
     load.until_more(10).await;
     load.stop().await;
 
-    let encrypted = cluster.encrypted_client(&dir, patient);
+    let encrypted = cluster.encrypted_client(&dir).with_timeout(PATIENCE);
     let load = registering_and_reading(encrypted.clone(), 2);
     for id in [first, second, last] {
         for port in PORTS {

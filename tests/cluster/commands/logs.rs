@@ -27,7 +27,7 @@ async fn services_go_on_whatever_becomes_of_their_logs() {
     cluster.registered_at("a", listen).await;
     broker.stop().await;
     for (id, output) in (1..).zip(outputs) {
-        let end = cluster.terminate(id).ended().await;
+        let end = cluster.take(id).try_stop().await;
         assert_eq!(end.code(), Some(0), "replica {id} with its log in {output:?}");
     }
 }

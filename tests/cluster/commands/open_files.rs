@@ -27,7 +27,7 @@ async fn health_checks_are_answered_while_clients_hold_all_connections_that_ther
         let open = || cluster.metric(1, "signpost_remoting_connections");
         until_seen("as many as may be are served", open, |open| *open >= CLIENTS.min(max)).await;
         cluster.get(1, "/livez").await.ok();
-        cluster.terminate(1).ended().await;
+        cluster.take(1).try_stop().await;
         let log = cluster.log(1);
         let is_told = log.contains("the system allows this process 256 open files");
         assert_eq!(is_told, !has_room, "{log}");

@@ -28,12 +28,10 @@ async fn a_group_goes_on_where_it_has_stopped_and_its_lag_is_listed() {
     assert_eq!(bodies("--group billing --count 1").await, "a");
 
     // Nobody reads the output, so nothing is consumed.
-    let (reader, writer) = std::io::pipe().expect("a pipe");
-    drop(reader);
-    let mut unread = Command::new(env!("CARGO_BIN_EXE_signpost"));
+    let (_, writer) = std::io::pipe().expect("a pipe");
+    let mut unread = tokio::process::Command::new(env!("CARGO_BIN_EXE_signpost"));
     unread.args(format!("consume orders --group billing {target}").split(' '));
-    unread.stdin(Stdio::null()).stdout(writer);
-    assert!(tokio::process::Command::from(unread).status().await.expect("it runs").success());
+    assert!(unread.stdin(Stdio::null()).stdout(writer).status().await.expect("it runs").success());
 
     run("consumers").await.says(&["billing  0        2    orders\n"]);
     run("consumers billing").await.says(&["MEMBER", "broker-a  0      1         3    2\n"]);
@@ -115,8 +113,7 @@ async fn a_stopped_produce_says_that_input_is_left() {
     let line = format!("produce orders --rate 1 --input {}", input.display());
     let mut producer = cluster.spawn("produce", &line);
     program::gets(&mut program::member(&mq, "g", "orders").await, &["line"]).await;
-    producer.terminate();
-    assert!(!producer.ended().await.success());
+    assert!(!producer.try_stop().await.success());
     let said = producer.log();
     assert!(said.contains("not tried") && said.contains("the rest of the input is not sent"));
 
@@ -128,6 +125,5 @@ async fn a_stopped_produce_says_that_input_is_left() {
     program::create(&mq, "piped", 1, 1).await;
     let mut producer = cluster.spawn("produce", &line.replacen("orders", "piped", 1));
     program::gets(&mut program::member(&mq, "h", "piped").await, &["piped"]).await;
-    producer.terminate();
-    assert!(producer.ended().await.success(), "{}", producer.log());
+    producer.stop().await;
 }

@@ -113,7 +113,7 @@ async fn the_former_program_stops_once_the_upgrade_is_finished() {
                 cluster.command(id, "snapshot").await.expect("a snapshot");
             }
         }
-        cluster.terminate(3).ended().await;
+        cluster.take(3).try_stop().await;
         cluster.launch_by(3, Release::Former.launcher());
         stops_unserved(&cluster, 3, unreadable).await;
 

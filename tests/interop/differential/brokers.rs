@@ -275,12 +275,9 @@ pub(crate) fn new_address() -> String {
 pub(crate) fn groups(random: &mut Random) -> Vec<Group> {
     let five = Kind {
         version: 479,
-        header: HeaderKind::Json,
-        compressed: false,
-        crc: false,
         acting: Some(false),
-        zone: None,
         filter_servers: Some(Vec::new()),
+        ..Kind::default()
     };
     let four = Kind { version: 407, acting: None, ..five.clone() };
     let acting = Kind { acting: Some(true), zone: Some("z1"), ..five.clone() };

@@ -62,8 +62,7 @@ impl Broker {
         match trouble {
             Trouble::Killed => process.kill(),
             Trouble::Stopped => {
-                process.terminate();
-                let end = process.ended().await;
+                let end = process.try_stop().await;
                 // One that has just begun ends by the signal itself.
                 let is_asked = end.success() || end.signal() == Some(SIGTERM);
                 assert!(is_asked, "{} was stopped, and ended with {end}", self.name);

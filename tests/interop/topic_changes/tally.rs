@@ -43,10 +43,8 @@ impl Tally {
             at_least(&format!("changes by {by:?} done"), self.steps / 100);
         }
         // A short run may lack one kind of fault by chance.
-        assert!(
-            self.counts.keys().any(|what| what.starts_with("brokers")),
-            "no broker had a fault"
-        );
+        let had_fault = self.counts.keys().any(|what| what.starts_with("brokers"));
+        assert!(had_fault, "no broker had a fault");
         for kind in Trouble::ALL {
             at_least(&format!("brokers {kind:?}"), self.steps / 500);
         }

@@ -85,17 +85,17 @@ impl Faults {
             }
             FaultKind::SlowDisk => {
                 let latency = Duration::from_millis(50)..=Duration::from_millis(400);
-                cluster.tamper(victim, |disk| disk.set_sync_latency(Some(latency)));
+                cluster.disk(victim).set_sync_latency(Some(latency));
                 Course::BadDisk(victim, Loss::Kept)
             }
             FaultKind::FailingWrite | FaultKind::FailingSync | FaultKind::DiskFull => {
-                let nth = 1 + self.random.below(20);
+                let (disk, nth) = (cluster.disk(victim), 1 + self.random.below(20));
                 logs::excuse(victim);
-                cluster.tamper(victim, |disk| match kind {
+                match kind {
                     FaultKind::FailingWrite => disk.fail_write(nth),
                     FaultKind::FailingSync => disk.fail_sync(nth),
                     _ => disk.set_capacity_bytes(Some(disk.size_bytes() + 50 * nth)),
-                });
+                }
                 // What a failed sync was to save is lost, so nothing written after it may be kept.
                 let lost = kind == FaultKind::FailingSync;
                 Course::BadDisk(victim, if lost { Loss::Lost } else { self.loss() })

@@ -221,9 +221,7 @@ impl Faults {
     }
 
     fn end(&mut self, targets: &mut Targets) {
-        let Some(Active { kind, course, leader, .. }) = self.active.take() else {
-            return;
-        };
+        let Some(Active { kind, course, leader, .. }) = self.active.take() else { return };
         let Targets { world, cluster, counters, .. } = targets;
         self.next = world.now() + self.random.millis(self.gap_ms.0, self.gap_ms.1);
         if kind == FaultKind::ClientsCut {

@@ -88,8 +88,7 @@ impl Cluster {
 
     /// kill -9 of all.
     pub(crate) fn kill_all(&self) {
-        let running: Vec<_> = self.ids().into_iter().filter_map(|id| self.local.take(id)).collect();
-        drop(running);
+        self.ids().into_iter().for_each(|id| drop(self.local.take(id)));
     }
 
     /// SIGSTOP.
@@ -102,14 +101,7 @@ impl Cluster {
         self.local.resume(id).expect("our own child");
     }
 
-    /// SIGTERM; the process is handed out, to be waited for.
-    pub(crate) fn terminate(&self, id: u64) -> Process {
-        let process = self.take(id);
-        process.terminate();
-        process
-    }
-
-    /// A process that is about to end, or has ended, by itself.
+    /// Hands out the process of a replica that is to be stopped, or that ends by itself.
     pub(crate) fn take(&self, id: u64) -> Process {
         Process(self.local.take(id).unwrap_or_else(|| panic!("replica {id} does not run")))
     }

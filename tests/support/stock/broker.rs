@@ -101,9 +101,7 @@ impl Broker {
 
     /// SIGTERM: it takes itself out of the name servers and ends, for which this waits.
     pub(crate) async fn stop(&mut self) {
-        let mut process = self.process.take().expect("it runs");
-        process.terminate();
-        process.ended().await;
+        self.process.take().expect("it runs").try_stop().await;
     }
 
     pub(crate) fn process(&mut self) -> &mut Process {

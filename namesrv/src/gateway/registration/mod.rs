@@ -317,12 +317,10 @@ fn unreadable(error: &BodyError) -> RemotingCommand {
 }
 
 /// Why a registration failed.
-#[derive(Debug, thiserror::Error)]
+#[derive(derive_more::From)]
 enum RegistrationError {
-    #[error(transparent)]
-    Body(#[from] BodyError),
-    #[error(transparent)]
-    Service(#[from] ServiceError),
+    Body(BodyError),
+    Service(ServiceError),
 }
 
 /// The hash of everything that a registration is parsed from.

@@ -19,7 +19,7 @@ impl BrakeScene {
         for number in 0..brokers {
             leases.grant(&key(number), 1, TTL, now);
         }
-        Self { leases, brake: Brake::new(BrakeConfig::default()), now }
+        Self { leases, brake: Brake::new(signpost_options::defaults()), now }
     }
 
     fn hear(&mut self, brokers: Range<usize>) {

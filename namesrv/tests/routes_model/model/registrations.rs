@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use signpost_namesrv::fake_log::queues;
+use signpost_namesrv::routes::command::RouteOutcome::Refused;
 use signpost_namesrv::routes::command::*;
 
 use super::{Living, Model, Topics};
@@ -16,7 +17,6 @@ impl Model {
     }
 
     pub(super) fn register(&mut self, index: u64, r: &Register) -> RouteOutcome {
-        let refused = RouteOutcome::Refused;
         let live = self.live.get(&r.key).cloned();
         let highest = self.highest(&r.key);
         let claim = r.claim.unwrap_or_else(|| match &live {
@@ -26,7 +26,7 @@ impl Model {
             _ => Claim { incarnation: highest.map_or(1, |h| h.incarnation + 1), seq: 1 },
         });
         if let Some(highest) = highest.filter(|highest| claim.incarnation < highest.incarnation) {
-            return refused(Refusal::Superseded { highest });
+            return Refused(Refusal::Superseded { highest });
         }
         let is_same_process = highest.is_some_and(|h| h.incarnation == claim.incarnation);
         let filters_before = live.as_ref().map(|live| live.filters.clone());
@@ -62,13 +62,13 @@ impl Model {
                     return self.ok(&r.key, false, false);
                 }
                 if claim.seq <= live.claim.seq {
-                    return refused(Refusal::Stale { highest: live.claim });
+                    return Refused(Refusal::Stale { highest: live.claim });
                 }
                 if let Some(base) = r.base
                     && (base.epoch != live.epoch
                         || self.digests.get(&base.content_digest) != Some(&live.content()))
                 {
-                    return refused(Refusal::Moved { epoch: live.epoch });
+                    return Refused(Refusal::Moved { epoch: live.epoch });
                 }
                 let (old, new) = (live.version, r.data_version);
                 let older = new.state_version < old.state_version
@@ -93,14 +93,14 @@ impl Model {
                 if live.is_none() && is_same_process {
                     let highest = highest.unwrap();
                     if claim.seq < highest.seq {
-                        return refused(Refusal::Stale { highest });
+                        return Refused(Refusal::Stale { highest });
                     }
                     if claim.seq == highest.seq {
-                        return refused(Refusal::NotRegistered);
+                        return Refused(Refusal::NotRegistered);
                     }
                 }
                 if r.base.is_some() {
-                    return refused(match live {
+                    return Refused(match live {
                         Some(live) => Refusal::Moved { epoch: live.epoch },
                         None => Refusal::NotRegistered,
                     });
@@ -113,18 +113,18 @@ impl Model {
                         }
                     };
                     if stays && live.address != r.address {
-                        return refused(Refusal::LiveElsewhere { address: live.address });
+                        return Refused(Refusal::LiveElsewhere { address: live.address });
                     }
                 } else if r.protocol == Protocol::Http {
                     let mut others = self.live.keys().filter(|key| key.name == r.key.name);
                     if let Some(other) = others.find(|key| key.cluster != r.key.cluster) {
                         let cluster = other.cluster.clone();
-                        return refused(Refusal::NameInOtherCluster { cluster });
+                        return Refused(Refusal::NameInOtherCluster { cluster });
                     }
                 } else if r.topics.len() == 1 {
                     let broker = self.brokers.get(&r.key.name);
                     if !broker.is_some_and(|broker| broker.routed.contains_key(&r.key.id)) {
-                        return refused(Refusal::NotRegistered);
+                        return Refused(Refusal::NotRegistered);
                     }
                 }
                 self.fences.remove(&r.key);
@@ -185,15 +185,14 @@ impl Model {
     }
 
     pub(super) fn patch(&mut self, p: &Patch) -> RouteOutcome {
-        let refused = RouteOutcome::Refused;
         let highest = self.highest(&p.key);
         if let Some(highest) = highest.filter(|h| p.claim.incarnation < h.incarnation) {
-            return refused(Refusal::Superseded { highest });
+            return Refused(Refusal::Superseded { highest });
         }
         let live = self.live.get(&p.key).filter(|of| of.claim.incarnation == p.claim.incarnation);
-        let Some(live) = live.cloned() else { return refused(Refusal::NotRegistered) };
+        let Some(live) = live.cloned() else { return Refused(Refusal::NotRegistered) };
         if p.epoch != live.epoch {
-            return refused(Refusal::Moved { epoch: live.epoch });
+            return Refused(Refusal::Moved { epoch: live.epoch });
         }
         let mut after = live.clone();
         after.version = p.data_version.unwrap_or(live.version);
@@ -212,7 +211,7 @@ impl Model {
         if p.claim.seq == live.claim.seq && after == live {
             return self.ok(&p.key, false, false);
         }
-        refused(Refusal::Stale { highest: live.claim })
+        Refused(Refusal::Stale { highest: live.claim })
     }
 
     pub(super) fn unregister(&mut self, index: u64, u: &Unregister) -> RouteOutcome {
@@ -223,13 +222,13 @@ impl Model {
             return RouteOutcome::Unregistered { removed: false };
         };
         if u.claim.is_some_and(|claim| claim.incarnation < live.claim.incarnation) {
-            return RouteOutcome::Refused(Refusal::Superseded { highest: live.claim });
+            return Refused(Refusal::Superseded { highest: live.claim });
         }
         if u.epoch.is_some_and(|epoch| epoch != live.epoch) {
-            return RouteOutcome::Refused(Refusal::Moved { epoch: live.epoch });
+            return Refused(Refusal::Moved { epoch: live.epoch });
         }
         if u.claim.is_some_and(|claim| claim <= live.claim) {
-            return RouteOutcome::Refused(Refusal::Stale { highest: live.claim });
+            return Refused(Refusal::Stale { highest: live.claim });
         }
         self.remove(index, &u.key, u.claim);
         RouteOutcome::Unregistered { removed: true }

@@ -216,8 +216,7 @@ impl Game {
     /// Deletes what operators made at a group, after one name server alone had taken its broker
     /// away, and those topics or their write permission with it.
     pub(crate) async fn clear_operators_topics(&mut self, group: usize) {
-        for number in 0..TOPICS {
-            let topic = topic_name(number);
+        for topic in (0..TOPICS).map(topic_name) {
             if !self.groups[group].topics.contains_key(&topic) {
                 let cluster = self.groups[group].cluster;
                 self.delete(&topic, Some(cluster)).await;
