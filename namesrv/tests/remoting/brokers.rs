@@ -90,6 +90,18 @@ async fn a_data_version_is_compared_and_unknown_brokers_shall_register() {
 }
 
 #[tokio::test]
+async fn brokers_with_unusable_addresses_take_none_of_the_places_of_their_connection() {
+    let replica = Replica::start().await;
+    let mut peer = replica.dial().await;
+    for (id, bytes) in (0..300).zip([0, 10_000].into_iter().cycle()) {
+        let mut broker = stock().with_id(id);
+        broker.header.broker_addr = "x".repeat(bytes);
+        let remark = peer.ask(broker.registration()).await.remark.expect("it is refused");
+        assert!(remark.starts_with("brokerAddr: expected"), "{id}: {remark}");
+    }
+}
+
+#[tokio::test]
 async fn a_member_of_a_dledger_group_without_a_leader_is_known_and_serves_nobody() {
     let replica = Replica::start().await;
     let mut peer = replica.dial().await;

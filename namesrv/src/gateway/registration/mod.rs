@@ -81,6 +81,7 @@ pub(super) fn register(Admitted { shared, connection, caller, request }: Admitte
     }
     let header = RegisterBrokerHeader::from_ext(&request.ext)?;
     let key = key_of(&header.cluster_name, &header.broker_name, header.broker_id)?;
+    check_address("brokerAddr", &header.broker_addr)?;
     let ticket = shared.registrations.arrive(connection, &key, &header.broker_addr)?;
     let (connection, hash, is_oneway) = (connection.id(), hash_of(&request), request.is_oneway());
     let pending = PendingRegistration { connection, caller, request, header, key, hash };

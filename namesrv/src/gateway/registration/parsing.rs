@@ -47,14 +47,13 @@ pub(in crate::gateway) fn check_address(field: &str, text: &str) -> Result<(), S
 /// The command for a registration.
 ///
 /// # Errors
-/// An address is empty, too long, or contains control characters.
+/// The address for replication is too long, or contains control characters.
 pub(super) fn register_of(
     key: BrokerKey,
     header: &RegisterBrokerHeader,
     body: RegisterBody,
     config: &NodeConfig,
 ) -> Result<Register, ServiceError> {
-    check_address("brokerAddr", &header.broker_addr)?;
     if !header.ha_server_addr.is_empty() {
         check_address("haServerAddr", &header.ha_server_addr)?;
     }
@@ -241,10 +240,9 @@ mod tests {
     #[test]
     fn names_and_addresses_must_be_some() {
         type Spoil = fn(&mut RegisterBrokerHeader);
-        let cases: [(&str, Spoil); 4] = [
+        let cases: [(&str, Spoil); 3] = [
             ("clusterName", |header| header.cluster_name.clear()),
             ("brokerName", |header| header.broker_name = "x".repeat(256)),
-            ("brokerAddr", |header| header.broker_addr.clear()),
             ("haServerAddr", |header| header.ha_server_addr = "a\0".into()),
         ];
         for (field, spoil) in cases {
