@@ -261,6 +261,7 @@ async fn a_master_that_returns_without_its_log_gets_its_role_only_by_force() {
     let answer = empty.call(request::CONTROLLER_REGISTER_BROKER).await;
     assert_eq!((answer.code, MasterHeader::from_ext(&answer.ext).unwrap().id), (0, None));
     empty.beat(0, LONG);
+    empty.until_heard().await;
     let had = "of broker-a had at least 100 bytes before";
     cluster.signpost("groups").await.says(&[&format!("1 {had}"), &format!("2 {had}")]);
     cluster.signpost("groups elect broker-a --member 1").await.exits(1, &["force the election"]);

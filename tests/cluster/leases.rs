@@ -79,8 +79,8 @@ async fn a_silent_broker_goes_at_one_index_on_all_replicas_and_not_before_its_ti
     assert_eq!(shared.modified(), Some(expired_at), "the same entry changed both topics");
     assert!(!shared.text().contains("silent"), "{}", shared.text());
     assert!(shared.text().contains("kept.test:10911"), "{}", shared.text());
-    let status = keeper.status().borrow().clone();
-    assert_eq!((status.registrations, status.last_error), (1, None));
+    let renews = crate::support::brokers::status(&keeper, "it renews", |s| s.last_error.is_none());
+    assert_eq!(renews.await.registrations, 1);
 }
 
 #[tokio::test]

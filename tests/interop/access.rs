@@ -18,7 +18,7 @@ use crate::support::stock::start_cluster;
 async fn start(settings: Settings) -> Option<(Cluster, Certificates)> {
     let certificates = Certificates::create().await;
     let cluster = start_cluster(settings.certified(&certificates)).await?;
-    cluster.command(1, "finish-upgrade").await.unwrap();
+    cluster.finish_upgrade().await;
     Some((cluster, certificates))
 }
 

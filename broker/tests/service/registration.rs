@@ -82,13 +82,15 @@ async fn a_new_disk_registers_above_the_highest_incarnation_and_keeps_it() {
 async fn without_any_name_replica_it_serves_what_it_knows_and_registers_when_one_comes() {
     let directory = tempfile::tempdir().unwrap();
     know(directory.path(), &["Known"]);
-    let (_, address) = signpost_testkit::listen().await;
+    // A bound port refuses connections, and no other test can get it.
+    let port = tokio::net::TcpSocket::new_v4().unwrap();
+    let address = port.bind(([127, 0, 0, 1], 0).into()).and_then(|()| port.local_addr()).unwrap();
     let broker = start(&config(&format!("http://{address}"), directory.path(), &[])).await;
     let producer = Peer::new(&broker, "g", "p");
     producer.store("Known", 0, &["x"]).await;
     let refused = producer.send("Fresh", 0, "x").await;
     assert_eq!(refused.code, response::SERVICE_NOT_AVAILABLE, "{refused:?}");
-    let names = Names::start_on(&address).await;
+    let names = Names::start_on(port.listen(128).unwrap());
     let send = || async { Ok::<_, ()>(producer.send("Fresh", 0, "x").await) };
     until_seen("a new topic is taken", send, |answer| answer.code == 0).await;
     names.until("registered", |asked| asked.registered.contains_key("Fresh")).await;

@@ -66,11 +66,10 @@ pub struct Names {
 
 impl Names {
     pub async fn start() -> Self {
-        Self::start_on("127.0.0.1:0").await
+        Self::start_on(signpost_testkit::listen().await.0)
     }
 
-    pub async fn start_on(address: &str) -> Self {
-        let listener = TcpListener::bind(address).await.unwrap();
+    pub fn start_on(listener: TcpListener) -> Self {
         let url = format!("http://{}", listener.local_addr().unwrap());
         let asked = Arc::new(Mutex::new(Asked::default()));
         let app = axum::Router::new().fallback(answer).with_state(asked.clone());

@@ -34,7 +34,7 @@ async fn all_masters_of_the_topics_in_use_are_told_and_at_the_end_too() {
 }
 
 #[tokio::test]
-async fn a_broker_that_enters_a_route_is_told_although_no_time_limit_ever_ends() {
+async fn a_broker_that_enters_a_route_is_told_even_if_intervals_and_timeouts_are_endless() {
     let [heartbeat_interval, send_timeout, attempt_timeout] = [Duration::MAX; 3];
     let endless = ProducerConfig { heartbeat_interval, send_timeout, attempt_timeout, ..config() };
     let stage = stage(2, endless).await;

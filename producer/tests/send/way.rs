@@ -156,10 +156,8 @@ async fn refuses_what_cannot_work() {
         assert_eq!(started(ProducerConfig { group: group.into(), ..base() }), Err("group"));
     }
     assert_eq!(started(ProducerConfig { max_in_flight: 0, ..base() }), Err("max_in_flight"));
-    assert_eq!(
-        started(ProducerConfig { default_topic: "".into(), ..base() }),
-        Err("default_topic")
-    );
+    let unnamed = ProducerConfig { default_topic: String::new(), ..base() };
+    assert_eq!(started(unnamed), Err("default_topic"));
     let producer = Producer::start(&client, base()).unwrap();
     let error = producer.send(&Message::new("bad topic", "x")).await.unwrap_err();
     assert!(matches!(error.cause(), Cause::Invalid(_)) && error.is_definite());

@@ -2,6 +2,7 @@
 
 use signpost_remoting::request::{BROKER_HEARTBEAT, GET_BROKER_CLUSTER_INFO, UNREGISTER_BROKER};
 use signpost_remoting::{Client, response};
+use signpost_testkit::wait::until;
 
 use super::super::answer::Answer;
 use super::super::brokers::{Group, members_of, new_address, with};
@@ -84,13 +85,13 @@ impl Game {
     async fn leaves_stock_only(&mut self, group: usize, at: usize, difference: &Difference) {
         let of = &self.groups[group];
         let (who, address) = (members_of(of.cluster, of.name), of.members[at].address.clone());
-        for _ in 0..1_000 {
+        until("the stock name server takes it away", || async {
             let (ours, stock) = self.sides.peek(&self.tool, who.clone()).await;
             assert!(ours.addresses().contains(&&*address), "it was taken away");
-            if !stock.addresses().contains(&&*address) {
-                return self.sides.meet(difference);
-            }
-        }
+            if stock.addresses().contains(&&*address) { Err(stock) } else { Ok(()) }
+        })
+        .await;
+        self.sides.meet(difference);
     }
 
     /// A connection ends after an error, and another one begins.
