@@ -1,7 +1,8 @@
 //! How a command ends: exit codes, and the sentence that goes with each failure.
 
+use std::fmt::Display;
+use std::io;
 use std::path::Path;
-use std::{fmt, io};
 
 use signpost_client::CallError;
 
@@ -30,26 +31,31 @@ pub(crate) struct Failure {
 }
 
 impl Failure {
-    pub(crate) fn failed(message: impl fmt::Display) -> Self {
+    pub(crate) fn failed(message: impl Display) -> Self {
         Self { code: FAILED, message: message.to_string() }
     }
 
-    pub(crate) fn usage(message: impl fmt::Display) -> Self {
+    pub(crate) fn usage(message: impl Display) -> Self {
         Self { code: USAGE, message: message.to_string() }
     }
 
-    pub(crate) fn cannot_go_on(message: impl fmt::Display) -> Self {
+    pub(crate) fn cannot_go_on(message: impl Display) -> Self {
         Self { code: CANNOT_GO_ON, message: message.to_string() }
     }
 
-    pub(crate) fn with_line(self, line: impl fmt::Display) -> Self {
+    pub(crate) fn with_line(self, line: impl Display) -> Self {
         Self { message: format!("{self}\n{line}"), ..self }
     }
 }
 
 /// A failure that is about this file or directory.
-pub(crate) fn about(path: &Path, why: impl fmt::Display) -> Failure {
+pub(crate) fn about(path: &Path, why: impl Display) -> Failure {
     Failure::failed(format!("{}: {why}", path.display()))
+}
+
+/// A failure that names the option and its value.
+pub(crate) fn about_option(name: &str, value: impl Display, why: impl Display) -> Failure {
+    Failure::failed(format!("--{name} {value}: {why}"))
 }
 
 impl From<io::Error> for Failure {

@@ -11,7 +11,7 @@ use serde_json::Value;
 use signpost_client::types::SigningKey;
 use signpost_remoting::signature::SHIPPED_SECRET;
 
-use crate::failure::Failure;
+use crate::failure::{Failure, about_option};
 use crate::text;
 
 /// No file with keys is larger.
@@ -34,7 +34,7 @@ pub(crate) fn read(
         false => text::read(file, FILE_BYTES_MAX),
     };
     let key = text.and_then(|text| signing_key(&text, access_key));
-    key.map_err(|why| wrong_key(option, file, &why))
+    key.map_err(|why| about_option(option, file.display(), why))
 }
 
 /// The key of `--import` that is to prove who calls the name cluster. A key that everybody has proves nothing, and is
@@ -44,7 +44,7 @@ pub(crate) fn read_proof(file: &Path, access_key: Option<&str>) -> Result<Signin
     if key.secret_key.reveal() == SHIPPED_SECRET {
         let why =
             "has the secret that RocketMQ is shipped with, and everybody knows it: set another one";
-        return Err(wrong_key("import", file, &format!("{} {why}", key.access_key)));
+        return Err(about_option("import", file.display(), format!("{} {why}", key.access_key)));
     }
     Ok(key)
 }
@@ -56,10 +56,6 @@ pub(crate) fn read_signer(
     let Some(file) = file else { return Ok(None) };
     let SigningKey { access_key, secret_key } = read("signing-key-file", file, None)?;
     Ok(Some(Arc::new(signpost_remoting::SigningKey::new(access_key, secret_key.reveal()))))
-}
-
-fn wrong_key(option: &str, file: &Path, why: &str) -> Failure {
-    Failure::failed(format!("--{option} {}: {why}", file.display()))
 }
 
 /// The key in a text; if it has several, the one with the wanted AccessKey.

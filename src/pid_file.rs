@@ -11,7 +11,7 @@ use rustix::io::Errno;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::time::{Instant, sleep};
 
-use crate::failure::Failure;
+use crate::failure::{Failure, about_option};
 
 /// Between two looks at a process that is to end.
 const LOOK_INTERVAL: Duration = Duration::from_millis(20);
@@ -27,7 +27,7 @@ pub(crate) fn take(path: &Path) -> Result<File, Failure> {
         file.set_len(0)?;
         writeln!(file, "{}", std::process::id()).map(|()| file)
     };
-    taken().map_err(|why| Failure::failed(format!("--pid-file {}: {why}", path.display())))
+    taken().map_err(|why| about_option("pid-file", path.display(), why))
 }
 
 /// Stops the process that has the file, if one runs: SIGTERM, and SIGKILL after `grace`.

@@ -249,17 +249,16 @@ impl Service {
             let read = || reader.read(SCHEDULE_TOPIC, queue_of(level), from, BATCH, &|_| true);
             (from < bounds.max_offset).then(read).transpose()
         };
-        let stored_end = stored.max_offset;
         // Nothing wakes this task when a message that has arrived is confirmed.
         let soon = Some(self.clock.now_ms() + UNCONFIRMED_MS);
         let Some(batch) = self.reading(read).await? else {
-            return Ok(soon.filter(|_| from < stored_end));
+            return Ok(soon.filter(|_| from < stored.max_offset));
         };
-        let (mut stored, mut reached) = (Vec::new(), batch.next_offset);
+        let (mut handed_over, mut reached) = (Vec::new(), batch.next_offset);
         // At once if there are more messages.
         let is_behind = batch.next_offset < batch.max_offset;
         let mut next_due =
-            is_behind.then(|| self.clock.now_ms()).or(soon.filter(|_| reached < stored_end));
+            is_behind.then(|| self.clock.now_ms()).or(soon.filter(|_| reached < stored.max_offset));
         for mut record in batch.records {
             let Ok(message) = StoredMessage::decode(&mut record) else {
                 tracing::error!(level, "a delayed message cannot be read: dropped");
@@ -273,14 +272,14 @@ impl Service {
             let offset = message.queue_offset;
             match self.redeliver(message) {
                 // The next pass begins with this message, so a later one that is stored now would come twice.
-                Err(_) if !stored.is_empty() => {
+                Err(_) if !handed_over.is_empty() => {
                     (next_due, reached) = (Some(due), offset);
                     break;
                 }
-                outcome => stored.push((offset, outcome?)),
+                outcome => handed_over.push((offset, outcome?)),
             }
         }
-        for (offset, storing) in stored {
+        for (offset, storing) in handed_over {
             if let Some(storing) = storing {
                 storing.without_time_limit().wait().await?;
             }

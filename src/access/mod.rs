@@ -32,11 +32,11 @@ pub(crate) async fn run(options: &AccessArgs, format: Format) -> Result<u8, Fail
     let client = options.target.admin_client()?;
     let said = |written, what| output::written(format, written, what);
     match &options.action {
-        AccessAction::Status { freshness } => {
+        AccessAction::Status(freshness) => {
             let status = read(&client, *freshness).await?;
             output::answer(format, &status, || shown::status(&status))?;
         }
-        AccessAction::List { freshness } => {
+        AccessAction::List(freshness) => {
             let credentials = read(&client, *freshness).await?.credentials;
             output::answer(format, &credentials, || shown::credentials(&credentials))?;
         }

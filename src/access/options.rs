@@ -29,15 +29,9 @@ pub(crate) struct AccessArgs {
 #[derive(Debug, Subcommand)]
 pub(crate) enum AccessAction {
     /// Shows the mode, and what is wrong
-    Status {
-        #[command(flatten)]
-        freshness: Freshness,
-    },
+    Status(Freshness),
     /// Lists the credentials and their proofs, without secrets
-    List {
-        #[command(flatten)]
-        freshness: Freshness,
-    },
+    List(Freshness),
     /// Adds a credential with its first proof
     ///
     /// Without another kind of proof, a token is made.

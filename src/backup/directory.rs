@@ -80,25 +80,23 @@ impl<'d> StoppedDirectory<'d> {
         cluster: &NewCluster,
         backup: &Backup,
     ) -> Result<PathBuf, Failure> {
-        let (raft, kept) =
-            (self.dir.join(RAFT_DIR), self.dir.join(format!("raft.before-{}", cluster.uuid())));
-        let prepared =
-            prepare(self.dir, cluster, backup).map_err(|error| about(self.dir, error))?;
+        let in_dir = |error: io::Error| about(self.dir, error);
+        let raft = self.dir.join(RAFT_DIR);
+        let kept = self.dir.join(format!("raft.before-{}", cluster.uuid()));
+        let prepared = prepare(self.dir, cluster, backup).map_err(in_dir)?;
         // The former data must never have a name that calls it unfinished. And between two renames the directory would
         // look like that of a wiped replica.
-        fs::rename(prepared.path(), &kept).map_err(|error| about(self.dir, error))?;
+        fs::rename(prepared.path(), &kept).map_err(in_dir)?;
         if let Err(error) = renameat_with(CWD, &kept, CWD, &raft, RenameFlags::EXCHANGE) {
             // Under this name the new data is removed.
             fs::rename(&kept, prepared.path()).ok();
-            return Err(about(
-                self.dir,
-                format!(
-                    "nothing is changed, because two directories cannot be exchanged here: {error}. Use `signpost \
-                     backup save --from-dir`, move the directory aside, and use `signpost backup restore`"
-                ),
-            ));
+            let why = format!(
+                "nothing is changed, because two directories cannot be exchanged here: {error}. Use `signpost \
+                 backup save --from-dir`, move the directory aside, and use `signpost backup restore`"
+            );
+            return Err(about(self.dir, why));
         }
-        sync(self.dir).map_err(|error| about(self.dir, error))?;
+        sync(self.dir).map_err(in_dir)?;
         Ok(kept)
     }
 }

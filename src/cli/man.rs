@@ -8,7 +8,7 @@ use clap_complete::Shell;
 use clap_mangen::Man;
 
 use super::Cli;
-use crate::failure::{Failure, OK};
+use crate::failure::{Failure, OK, about_option};
 use crate::output;
 
 /// Prints a manual page, or writes all of them into a directory
@@ -33,7 +33,7 @@ pub(crate) fn run(options: &ManArgs) -> Result<u8, Failure> {
     match &options.out_dir {
         Some(dir) => fs::create_dir_all(dir)
             .and_then(|()| write_pages(command, dir))
-            .map_err(|error| Failure::failed(format!("--out-dir {}: {error}", dir.display())))?,
+            .map_err(|error| about_option("out-dir", dir.display(), error))?,
         None => {
             let mut page = Vec::new();
             page_of(command).render(&mut page)?;

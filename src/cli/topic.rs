@@ -32,10 +32,7 @@ enum TopicAction {
         topic: String,
     },
     /// Lists all topics
-    List {
-        #[command(flatten)]
-        freshness: Freshness,
-    },
+    List(Freshness),
 }
 
 /// Creates a topic, or changes its queues, in the routes and on its brokers
@@ -93,7 +90,7 @@ pub(crate) async fn run(options: &TopicArgs, format: Format) -> Result<u8, Failu
             };
             output::answer(format, &changed, || text + &missing(&changed))?;
         }
-        TopicAction::List { freshness } => {
+        TopicAction::List(freshness) => {
             let list = freshness.value_of(client.topics(freshness.mode()).await)?;
             let mut table = Table::new(["TOPIC"]);
             list.topics.iter().for_each(|topic| table.row([topic]));

@@ -25,7 +25,7 @@ use tokio::time::timeout;
 use super::readiness::tell_when_ready;
 use super::replica_config::{SecurityOptions, node_config, raft_config};
 use super::{ServiceProcess, certificates, open_files, panicked};
-use crate::failure::{Failure, OK};
+use crate::failure::{Failure, OK, about_option};
 use crate::units::{PeerEntry, host_of, is_loopback, parse_duration_range};
 use crate::{pid_file, stop};
 
@@ -202,9 +202,7 @@ pub(crate) async fn run(options: &NamesrvArgs) -> Result<u8, Failure> {
         // A listener that ends without an error has been told to stop, so its arm is ignored.
         Err(_) = &mut http_api => Err(failure_of(&StopReason::Panicked)),
         ended @ (Err(_) | Ok(Err(_))) = &mut gateway => Err(match ended {
-            Ok(Err(why)) => {
-                Failure::failed(format!("--remoting-addr {}: {why}", options.remoting_addr))
-            }
+            Ok(Err(why)) => about_option("remoting-addr", &options.remoting_addr, why),
             _ => failure_of(&StopReason::Panicked),
         }),
     };
@@ -234,9 +232,7 @@ pub(crate) async fn run(options: &NamesrvArgs) -> Result<u8, Failure> {
 }
 
 async fn bind(option: &str, address: &str) -> Result<TcpListener, Failure> {
-    TcpListener::bind(address)
-        .await
-        .map_err(|error| Failure::failed(format!("--{option} {address}: {error}")))
+    TcpListener::bind(address).await.map_err(|error| about_option(option, address, error))
 }
 
 /// How the process ends. The exit code tells a supervisor whether it may start the replica again.
@@ -249,7 +245,7 @@ fn failure_of(why: &StopReason) -> Failure {
 
 /// Takes the address of RocketMQ's protocol, without listening yet.
 async fn remoting_address(address: &str) -> Result<ReservedAddress, Failure> {
-    let failed = |error| Failure::failed(format!("--remoting-addr {address}: {error}"));
+    let failed = |error| about_option("remoting-addr", address, error);
     let mut addresses = tokio::net::lookup_host(address).await.map_err(failed)?;
     let first = addresses.next().ok_or_else(|| failed(std::io::ErrorKind::NotFound.into()))?;
     ReservedAddress::bind(first).map_err(failed)

@@ -37,8 +37,7 @@ impl Reader {
 
     /// The log offset up to which consumers may read.
     pub(crate) fn confirmed_end(&self) -> u64 {
-        let confirmed = self.0.confirmed.borrow().offset;
-        confirmed.min(self.0.derived.queues.read().log_end)
+        self.confirm_offset().min(self.0.derived.queues.read().log_end)
     }
 
     /// How far the log is written, synced or not, and its changes.
@@ -74,7 +73,7 @@ impl Reader {
             let queues = derived.queues.read();
             (queues.bounds(topic, queue_id), queues.log_end)
         };
-        let confirmed = self.0.confirmed.borrow().offset;
+        let confirmed = self.confirm_offset();
         if log_end <= confirmed {
             return bounds;
         }
@@ -82,9 +81,9 @@ impl Reader {
         QueueBounds { max_offset: next.unwrap_or(bounds.min_offset), ..bounds }
     }
 
-    /// Whether the record of this many bytes at this log offset is confirmed.
-    pub(super) fn is_confirmed(&self, physical_offset: u64, bytes: usize) -> bool {
-        physical_offset + bytes as u64 <= self.0.confirmed.borrow().offset
+    /// The confirm offset. `u64::MAX` means that all that is stored is confirmed.
+    pub(super) fn confirm_offset(&self) -> u64 {
+        self.0.confirmed.borrow().offset
     }
 
     /// Appends bytes of the log to `to`: those from `from` to `until`, as far as they are in one segment.

@@ -32,9 +32,9 @@ impl Reader {
             Err(error) if is_damage(&error) => None,
             other => other?.flatten(),
         };
-        let is_confirmed =
-            |one: &StoredMessage| self.is_confirmed(physical_offset, one.encoded_bytes());
-        let Some(message) = found.filter(is_confirmed) else { return Ok(None) };
+        let end = |one: &StoredMessage| physical_offset + one.encoded_bytes() as u64;
+        let confirmed = found.filter(|one| end(one) <= self.confirm_offset());
+        let Some(message) = confirmed else { return Ok(None) };
         let entry = self.entry(&message.topic, message.queue_id, message.queue_offset)?;
         let is_there = entry.is_some_and(|entry| entry.physical_offset == physical_offset);
         Ok(is_there.then_some(message))

@@ -69,10 +69,8 @@ impl Piece {
     /// The topic that it deletes, and the log offset of that deletion.
     pub(crate) fn deletion(&self) -> Option<(String, i64)> {
         let last = self.messages.last()?;
-        match own::kind(last) {
-            Kind::Deletion(topic) => Some((topic.to_owned(), last.physical_offset)),
-            _ => None,
-        }
+        let Kind::Deletion(topic) = own::kind(last) else { return None };
+        Some((topic.to_owned(), last.physical_offset))
     }
 
     /// The changes of the master's tables in it, each with its log offset.

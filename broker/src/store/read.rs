@@ -188,7 +188,7 @@ impl Reader {
         if from >= max_offset {
             // A former master may have confirmed more than this broker knows of.
             let is_stored = from == max_offset
-                || (self.0.confirmed.borrow().offset != u64::MAX
+                || (self.confirm_offset() != u64::MAX
                     && from <= self.stored_bounds(topic, queue_id).max_offset);
             let empty = match is_stored {
                 true => batch(from, Status::NoneYet),

@@ -85,7 +85,7 @@ impl Store {
         let mut cleaned = Cleaned::default();
         let mut old = self.full_segments()?;
         // A slave that is in sync may still need what is not confirmed.
-        let confirmed = self.reader.confirmations().borrow().offset;
+        let confirmed = self.reader.confirm_offset();
         old.retain(|end| *end <= confirmed);
         // These segments should have been removed already, but the process ended before.
         let log_start = self.reader.log_start();
