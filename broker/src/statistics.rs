@@ -18,6 +18,8 @@ const DAY_MS: u64 = 24 * HOUR_MS;
 const WINDOWS: [(u64, u64); 3] = [(NOTE_EVERY_MS, 60_000), (600_000, HOUR_MS), (HOUR_MS, DAY_MS)];
 /// The maximum number of topics, and of groups in topics, that are counted apart.
 const KEYS_MAX: usize = 10_000;
+/// A longer name is not counted. It can only come from a message's property, not from a topic and a group.
+const KEY_BYTES_MAX: usize = 1024;
 /// Ends of the steps, in ms, and their names; what takes longer than all has the last name.
 const STEPS: [(u64, &str); 13] = [
     (0, "[<=0ms]"),
@@ -128,7 +130,7 @@ impl Statistics {
         let table = self.0.read();
         match table.get(name) {
             Some(counted) => return counted.add(messages, bytes),
-            None if table.len() >= KEYS_MAX => return,
+            None if table.len() >= KEYS_MAX || name.len() > KEY_BYTES_MAX => return,
             None => drop(table),
         }
         let mut table = self.0.write();
@@ -217,6 +219,8 @@ mod tests {
     #[test]
     fn only_so_many_are_counted_apart() {
         let statistics = Statistics::default();
+        statistics.add(&"x".repeat(KEY_BYTES_MAX + 1), 1, 1, || 0);
+        assert!(statistics.0.read().is_empty());
         for number in 0..=KEYS_MAX {
             statistics.add(&number.to_string(), 1, 1, || 0);
         }
