@@ -109,7 +109,7 @@ fn best_of(all: &[Heard]) -> Option<Heard> {
     // A broker that starts talks to one replica, which may not have known its former process. The others have.
     let before_start = |heard: &Heard| match heard.beat.progress == progress {
         true => heard.before_start,
-        false => heard.beat.progress.max(heard.before_start).filter(|_| open().count() == 1),
+        false => heard.latest_log().filter(|_| open().count() == 1),
     };
     Some(Heard {
         beat: Beat {

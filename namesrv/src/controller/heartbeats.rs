@@ -88,6 +88,11 @@ pub(crate) struct Heard {
 }
 
 impl Heard {
+    /// The later of the log that it reports and the one that it had before its start.
+    pub(crate) fn latest_log(&self) -> Option<Progress> {
+        self.beat.progress.max(self.before_start)
+    }
+
     pub(crate) fn is_alive(&self) -> bool {
         self.is_running() && !self.is_stopping
     }

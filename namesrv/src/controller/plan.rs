@@ -36,8 +36,8 @@ pub(super) fn next_change(
 fn unknown_broker<'e>(group: &Group, evidence: &'e GroupEvidence) -> Option<&'e Heard> {
     evidence.heard.iter().filter(|of| of.is_alive()).find(|Heard { beat, .. }| {
         // A stale process with the same id must not hide the member's later log.
-        let mut same_id = evidence.heard.iter().filter(|of| of.beat.id == beat.id);
-        let is_latest = same_id.all(|of| of.beat.progress.max(of.before_start) <= beat.progress);
+        let is_ahead = |of: &Heard| of.beat.id == beat.id && of.latest_log() > beat.progress;
+        let is_latest = !evidence.heard.iter().any(is_ahead);
         match group.members.contains_key(&beat.id) {
             true => group.is_out_of_date() && !evidence.is_alive(group, beat.id) && is_latest,
             false => may_join(group, evidence, beat.id),
@@ -83,8 +83,9 @@ fn next_master(
             let awaited = successor(group, evidence)?;
             // A member that is away, or has a later log, may have replaced the master without that master's knowledge.
             let log_of = |id| evidence.of(group, id).filter(|of| of.is_alive())?.beat.progress;
-            let is_not_ahead = |id: &u64| log_of(*id).is_some() && log_of(*id) <= log_of(awaited);
-            let is_sure = !group.is_out_of_date() || group.members.keys().all(is_not_ahead);
+            let all_report = group.members.keys().all(|id| log_of(*id).is_some());
+            let is_latest = evidence.heard.iter().all(|of| of.latest_log() <= log_of(awaited));
+            let is_sure = !group.is_out_of_date() || (all_report && is_latest);
             // A broker that is newer than the backup joins first, so that its log is compared too.
             let must_join = group.is_out_of_date() && unknown_broker(group, evidence).is_some();
             return (is_sure && !must_join).then_some((awaited, ElectionCause::First));

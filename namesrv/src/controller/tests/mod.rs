@@ -164,6 +164,8 @@ fn a_group_whose_brokers_know_a_later_epoch_elects_nobody_by_what_it_knew() {
     let with = |fourth| election(&awaiting, vec![heard(1, 0), heard(2, 0), heard(3, 0), fourth]);
     assert_eq!((with(closed(4, 0)), with(reporting(4, 1, Some(101)))), (None, None));
     assert_eq!(with(heard(4, 0)), Some((2, ElectionCause::First)));
+    let hidden = (1..=4).map(|id| heard(id, 0)).chain([elsewhere(reporting(4, 1, Some(101)))]);
+    assert_eq!(election(&awaiting, hidden.collect()), None, "a stale copy has its former address");
     let [dead, mut moved, mut restarted] = [(); 3].map(|()| closed(4, 30));
     moved.beat.address = "c:1".into();
     restarted.before_start = restarted.beat.progress.take();
