@@ -130,7 +130,7 @@ impl ProducerConfig {
         if self.send_timeout.is_zero() || self.attempt_timeout.is_zero() {
             return wrong("send_timeout, attempt_timeout", "expected more than nothing");
         }
-        if self.default_topic.is_empty() {
+        if self.default_topic.is_empty() || !has_legal_characters(&self.default_topic) {
             return wrong("default_topic", "expected the name of a topic, such as TBW102");
         }
         if !(1..=0xFFFF).contains(&self.default_topic_queue_nums) {

@@ -180,6 +180,7 @@ pub(crate) fn waiting_request<'a>(
     wait: Duration,
     mode: ReadMode,
 ) -> Request {
+    let wait = wait.min(crate::DURATION_MAX);
     let request = routes_request(topics, mode)
         .query("index", index)
         .query("wait", format_args!("{}ms", wait.as_millis()));

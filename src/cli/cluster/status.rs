@@ -119,8 +119,9 @@ fn judge(mut replicas: Vec<ReplicaReport>) -> ClusterReport {
     let answers_of = |id| statuses.iter().filter(move |status| status.node_id == id);
     let voters_agree = voters.iter().all(|voter| answers_of(voter.id).any(|s| s.leader == leader));
     let answering = voters.iter().filter_map(|voter| answers_of(voter.id).next()).count();
-    let refuses = |http: &str| replicas.iter().any(|one| one.http == http && one.refuses_access());
-    let refusing = voters.iter().filter(|voter| refuses(&voter.http)).count();
+    let learners = || members.into_iter().flatten().filter(|member| member.role != "voter");
+    let may_vote = |one: &&ReplicaReport| learners().all(|learner| learner.http != one.http);
+    let refusing = replicas.iter().filter(may_vote).filter(|one| one.refuses_access()).count();
     let is_minority = !voters.is_empty() && 2 * (answering + refusing) <= voters.len();
     let minority = is_minority.then_some((answering, voters.len()));
     let ids = statuses.iter().filter_map(|status| Some((status.cluster.clone()?, status.node_id)));
@@ -265,10 +266,10 @@ mod tests {
         let json = serde_json::to_value(&report).expect("JSON");
         assert_eq!(json["replicas"][0]["status"]["nodeId"], 1);
         assert_eq!(json["replicas"][1]["error"], "failed: nobody there");
-        for (http, minority) in [("h:2", None), ("h:3", Some((1, 2)))] {
+        for (http, minority) in [("h:2", None), ("forwarded:1", None), ("h:3", Some((1, 2)))] {
             let answer = ReplicaAnswer::Error("status 401".to_owned());
             let replicas = vec![up(1, "leader", Some(1)), ReplicaReport { answer, ..down(http) }];
-            assert_eq!(judge(replicas).minority, minority, "only a voter that refuses is counted");
+            assert_eq!(judge(replicas).minority, minority, "a learner that refuses is not counted");
         }
     }
 }

@@ -44,7 +44,7 @@ impl Tally {
         }
         // A short run may lack one kind of fault by chance.
         let had_fault = self.counts.keys().any(|what| what.starts_with("brokers"));
-        assert!(had_fault, "no broker had a fault");
+        assert!(had_fault || self.steps < super::STEPS, "no broker had a fault");
         for kind in Trouble::ALL {
             at_least(&format!("brokers {kind:?}"), self.steps / 500);
         }
