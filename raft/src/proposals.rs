@@ -75,17 +75,12 @@ pub enum ProposeError {
 }
 
 impl<M: Machine> Replica<M> {
-    /// Proposes a command. Returns when it is applied and published on this replica.
+    /// Proposes a command. Returns when it is applied and published on this replica. If a term is given, the command enters
+    /// the log in that term or not at all. So no other leader can have changed the machine since it was read in that term.
     ///
     /// # Errors
     /// See [`ProposeError`]. If the deadline passes, the outcome is [`ProposeError::Unknown`].
-    pub async fn propose(&self, command: M::Command, deadline: Instant) -> Proposed<M::Outcome> {
-        self.propose_in_term(command, None, deadline).await
-    }
-
-    /// Like [`Replica::propose`]. If a term is given, the command enters the log in that term or not at all. So no other
-    /// leader can have changed the machine since this replica read it in that term.
-    pub async fn propose_in_term(
+    pub async fn propose(
         &self,
         command: M::Command,
         term: Option<Term>,
@@ -96,7 +91,7 @@ impl<M: Machine> Replica<M> {
         proposed.unwrap_or(Err(ProposeError::Unknown))
     }
 
-    /// Like [`Replica::propose_in_term`], but waits without a deadline until the command is applied here, or this replica
+    /// Like [`Replica::propose`], but waits without a deadline until the command is applied here, or this replica
     /// cannot learn its outcome. If too many commands are in progress, this one takes the next free place.
     pub async fn propose_until_known(
         &self,

@@ -116,7 +116,7 @@ impl Log for Replica<RouteMachine> {
         term: Option<Term>,
         deadline: Instant,
     ) -> ProposeFuture<'_> {
-        Box::pin(self.propose_in_term(command, term, deadline))
+        Box::pin(Replica::propose(self, command, term, deadline))
     }
 
     fn propose_until_known(&self, command: RouteCommand, term: Option<Term>) -> ProposeFuture<'_> {

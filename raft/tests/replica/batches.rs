@@ -13,8 +13,7 @@ async fn each_command_of_a_batch_gets_its_own_outcome() {
     let lead = leader(&nodes).await;
     // They are more than one batch holds, and more than may wait for the next.
     let words: Vec<String> = (0..600).map(|number| format!("word {number}")).collect();
-    let proposed = words.iter().map(|word| lead.replica.propose(word.clone(), soon()));
-    let outcomes = join_all(proposed).await;
+    let outcomes = join_all(words.iter().map(|word| lead.propose(word))).await;
     let applied = lead.words().words;
     for (word, outcome) in words.iter().zip(outcomes) {
         let outcome = outcome.expect("it is acknowledged");
@@ -32,10 +31,10 @@ async fn a_batch_that_is_not_committed_keeps_no_later_command_out_of_the_log() {
     let before = last_index();
     let later = async {
         until("the first command is appended", || last_index() > before).await;
-        lead.replica.propose("later".into(), soon()).await
+        lead.propose("later").await
     };
     tokio::select! {
-        first = lead.replica.propose("first".into(), soon()) => panic!("no quorum has synced it: {first:?}"),
+        first = lead.propose("first") => panic!("no quorum has synced it: {first:?}"),
         later = later => panic!("no quorum has synced it: {later:?}"),
         () = until("the later command is appended", || last_index() > before + 1) => {}
     }
@@ -47,11 +46,8 @@ async fn beyond_the_limit_a_command_is_refused_unless_it_has_no_deadline() {
     cluster.common.proposals_max = 1;
     let (_cluster, nodes) = cluster.simulated().await;
     let lead = leader(&nodes).await;
-    let mut all = Box::pin(join3(
-        lead.replica.propose("first".into(), soon()),
-        lead.replica.propose("second".into(), soon()),
-        lead.replica.propose_until_known("patient".into(), None),
-    ));
+    let patient = lead.replica.propose_until_known("patient".into(), None);
+    let mut all = Box::pin(join3(lead.propose("first"), lead.propose("second"), patient));
     assert_eq!(lead.while_paused(|| all.as_mut().now_or_never()), None);
     let (first, second, patient) = all.await;
     first.expect("it has the only place");
@@ -64,7 +60,7 @@ async fn beyond_the_limit_a_command_is_refused_unless_it_has_no_deadline() {
 async fn who_has_an_answer_finds_it_in_the_tables() {
     let (_cluster, nodes) = Cluster::patient([1]).simulated().await;
     for count in 2..=101 {
-        let written = nodes[0].replica.propose(SLOW.into(), soon()).await.expect("committed");
+        let written = nodes[0].propose(SLOW).await.expect("committed");
         let published = nodes[0].words();
         assert!(published.applied >= written.index, "{written:?} was answered first");
         assert_eq!((&*published.words[&written.index], written.outcome), (SLOW, count));
@@ -83,11 +79,11 @@ async fn a_command_of_an_earlier_term_is_refused_although_the_same_replica_leads
     propose([lead], "again").await;
     let (late, current, any) = tokio::join!(
         lead.replica.propose_until_known("late".into(), Some(earlier)),
-        lead.replica.propose_in_term("current".into(), Some(lead.replica.status().term), soon()),
-        lead.replica.propose("any".into(), soon()),
+        lead.replica.propose("current".into(), Some(lead.replica.status().term), soon()),
+        lead.propose("any"),
     );
     assert_eq!(late, Err(ProposeError::NotLeader { leader: None }));
-    assert_eq!(lead.replica.propose_in_term("late".into(), Some(earlier), soon()).await, late);
+    assert_eq!(lead.replica.propose("late".into(), Some(earlier), soon()).await, late);
     assert_eq!(current.expect("its own term").index + 1, any.expect("the same batch").index);
     assert_eq!(lead.values(), ["before", "between", "again", "current", "any"]);
 }

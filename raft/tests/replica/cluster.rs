@@ -15,7 +15,7 @@ use signpost_raft::disk::simulated::SimulatedDisk;
 use signpost_raft::disk::sled::SledDisk;
 use signpost_raft::machine::NodeId;
 use signpost_raft::network::{Network, Tcp, secured};
-use signpost_raft::replica::{OpenError, Replica};
+use signpost_raft::replica::{Applied, OpenError, ProposeError, Replica};
 use signpost_raft::status::Status;
 use signpost_testkit::wait::until_seen;
 use signpost_tls::PortSecurity;
@@ -94,6 +94,10 @@ impl Node {
         let done = work();
         barrier.wait();
         done
+    }
+
+    pub(crate) async fn propose(&self, word: impl Display) -> Result<Applied<u64>, ProposeError> {
+        self.replica.propose(word.to_string(), None, soon()).await
     }
 
     pub(crate) fn values(&self) -> Vec<String> {
@@ -337,11 +341,9 @@ pub(crate) async fn propose<'a>(
     let deadline = soon();
     loop {
         let leader = leader(nodes.clone()).await;
-        match leader.replica.propose(word.to_owned(), deadline).await {
+        match leader.replica.propose(word.to_owned(), None, deadline).await {
             Ok(applied) => return applied.index,
-            Err(error) => {
-                assert_ne!(error, signpost_raft::replica::ProposeError::Unknown, "{word}")
-            }
+            Err(error) => assert_ne!(error, ProposeError::Unknown, "{word}"),
         }
     }
 }

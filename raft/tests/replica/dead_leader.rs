@@ -53,7 +53,7 @@ async fn the_survivor_with_the_longest_log_replaces_a_killed_leader_at_once() {
     // If the logs were equal, the lower number would stand.
     let (behind, ahead) = (nodes[0].id(), nodes[1].id());
     cluster.networks[&dead.id()].set(&cluster.common.peers[&behind], Trouble::Held);
-    dead.replica.propose("only at one of them".into(), soon()).await.expect("a quorum");
+    dead.propose("only at one of them").await.expect("a quorum");
     let (term, killed) = (dead.replica.status().term, Instant::now());
     drop(dead);
     accept_at_once(&nodes, killed).await;
@@ -120,7 +120,7 @@ async fn one_follower_that_is_refused_replaces_nobody() {
         cluster.networks[&cut_off].refused() > 0,
         "nothing was refused: this test has shown nothing"
     );
-    lead.replica.propose("still".into(), soon()).await.expect("it leads");
+    lead.propose("still").await.expect("it leads");
 }
 
 /// The leader's heartbeats still arrive, so "no leader is known" would send an operator the wrong way.

@@ -39,8 +39,7 @@ async fn the_leader_stays_and_reads_go_on_while_all_disks_write_a_large_entry() 
         .await;
         block_disks(&cluster, false);
     };
-    let large = lead.replica.propose("x".repeat(ENTRY_BYTES), soon());
-    tokio::join!(large, meanwhile).0.expect("it is acknowledged");
+    tokio::join!(lead.propose("x".repeat(ENTRY_BYTES)), meanwhile).0.expect("it is acknowledged");
     assert!(nodes.iter().all(|node| node.replica.status().term == term));
 }
 
@@ -58,8 +57,7 @@ async fn a_read_at_the_leader_outlasts_a_round_that_fails_beside_a_large_entry()
         };
         tokio::join!(lead.replica.read_index(soon(), None), opening).0
     };
-    let large = lead.replica.propose("x".repeat(ENTRY_BYTES), soon());
-    let (large, read) = tokio::join!(large, meanwhile);
+    let (large, read) = tokio::join!(lead.propose("x".repeat(ENTRY_BYTES)), meanwhile);
     large.expect("it is acknowledged");
     read.expect("it is confirmed");
 }
@@ -77,8 +75,8 @@ async fn nothing_is_appended_behind_a_long_command_until_it_is_applied() {
         assert!(is_applied || last <= long, "entry {last} is appended before {long} is applied");
         is_applied
     });
-    let first = lead.replica.propose_in_term(LONG.into(), Some(lead.replica.status().term), soon());
-    let second = lead.replica.propose("later".into(), soon());
+    let first = lead.replica.propose(LONG.into(), Some(lead.replica.status().term), soon());
+    let second = lead.propose("later");
     let (first, second, ()) = tokio::join!(biased; first, second, watching);
     assert_eq!((first.map(|one| one.index), second.map(|one| one.index)), (Ok(long), Ok(long + 1)));
 }
@@ -88,7 +86,7 @@ async fn the_largest_command_is_replicated_and_a_larger_one_is_refused() {
     let (_cluster, nodes) = Cluster::patient([1, 2]).simulated().await;
     // Eight bytes say how long the text is.
     let word = |bytes| "x".repeat(bytes as usize - 8);
-    let refused = leader(&nodes).await.replica.propose(word(COMMAND_BYTES_MAX + 1), soon()).await;
+    let refused = leader(&nodes).await.propose(word(COMMAND_BYTES_MAX + 1)).await;
     assert!(matches!(refused, Err(ProposeError::TooLarge(_))));
-    leader(&nodes).await.replica.propose(word(COMMAND_BYTES_MAX), soon()).await.expect("it fits");
+    leader(&nodes).await.propose(word(COMMAND_BYTES_MAX)).await.expect("it fits");
 }

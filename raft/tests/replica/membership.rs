@@ -48,12 +48,12 @@ async fn the_leadership_is_not_transferred_to_a_voter_that_is_far_behind() {
     let (lead, behind) = (take_leader(&mut nodes).await, nodes[0].id());
     cluster.disks[&behind].set_sync_latency(Some(STUCK));
     for _ in 0..3 {
-        let writes = (0..400).map(|_| lead.replica.propose("word".into(), soon()));
+        let writes = (0..400).map(|_| lead.propose("word"));
         try_join_all(writes).await.expect("two are a quorum");
     }
     let refused = lead.replica.transfer(behind, Instant::now() + Duration::from_secs(1)).await;
     assert!(matches!(refused, Err(MemberError::Refused(_))), "{refused:?}");
-    lead.replica.propose("after".into(), soon()).await.expect("it still leads");
+    lead.propose("after").await.expect("it still leads");
 }
 
 /// A new leader does not know at first whether the last change was committed, nor who has caught up.

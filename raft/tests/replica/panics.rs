@@ -46,7 +46,8 @@ async fn a_panic_in_the_log_or_in_the_machine_ends_the_replica() {
             cluster.disks[&1].panic_at_puts();
         }
         let deadline = Instant::now() + Duration::from_secs(1);
-        nodes[0].replica.propose(word.into(), deadline).await.expect_err("it cannot be applied");
+        let proposed = nodes[0].replica.propose(word.into(), None, deadline).await;
+        proposed.expect_err("it cannot be applied");
         ended_by_a_panic(&nodes[0]).await;
     }
 }

@@ -40,7 +40,7 @@ async fn a_leader_without_a_quorum_says_so_and_neither_reads_nor_writes() {
     assert_eq!(alone.leader, None, "{alone:?}");
     let deadline = Instant::now() + Duration::from_secs(1);
     assert!(lead.replica.read_index(deadline, None).await.is_err());
-    let written = lead.replica.propose("lost".into(), deadline).await;
+    let written = lead.replica.propose("lost".into(), None, deadline).await;
     assert!(written.is_err(), "{written:?}");
     assert_eq!(lead.values(), ["before"]);
 

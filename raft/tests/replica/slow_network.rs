@@ -44,7 +44,7 @@ async fn a_leader_keeps_its_leadership_over_sixty_milliseconds_there_and_back() 
         let is_kept = || nodes.iter().all(|node| node.replica.status().term <= term);
         until("the time is over", || Instant::now() >= end || !is_kept()).await;
         for word in ["each", "write", "is", "acknowledged"] {
-            lead.replica.propose(word.into(), soon()).await.map_err(|error| error.to_string())?;
+            lead.propose(word).await.map_err(|error| error.to_string())?;
         }
         // One late ping may make the network seem slow for a moment.
         let is_well =
@@ -78,7 +78,7 @@ async fn a_big_entry_has_the_time_that_a_narrow_network_takes() {
     let lead = leader(&nodes).await;
     let term = lead.replica.status().term;
     let begun = Instant::now();
-    lead.replica.propose("x".repeat(8 * MIB), soon()).await.expect("acknowledged");
+    lead.propose("x".repeat(8 * MIB)).await.expect("acknowledged");
     assert!(begun.elapsed() > 2 * cluster.common.election_timeout_max, "it was not slow");
     assert_eq!(lead.replica.status().term, term, "an election took place");
 
@@ -100,8 +100,7 @@ async fn big_entries_start_no_election_and_are_compacted_away() {
     let lead = leader(&nodes).await;
     let term = lead.replica.status().term;
     for _ in 0..12 {
-        let word = "x".repeat(2 * MIB);
-        lead.replica.propose(word, soon()).await.expect("the same leader takes them all");
+        lead.propose("x".repeat(2 * MIB)).await.expect("the same leader takes them all");
     }
     assert_eq!(leader(&nodes).await.replica.status().term, term, "an election took place");
     // There are few entries, so only their bytes can cause the snapshot.

@@ -82,7 +82,7 @@ async fn child() {
         for number in half * ACKNOWLEDGEMENTS / 2..(half + 1) * ACKNOWLEDGEMENTS / 2 {
             let rows = writes_before(number)..writes_before(number + 1);
             let deadline = Instant::now() + DEADLINE;
-            let stored = rows.map(|number| replica.propose(row(number), deadline));
+            let stored = rows.map(|number| replica.propose(row(number), None, deadline));
             try_join_all(stored).await.expect("stored");
             watched.acknowledge();
         }
