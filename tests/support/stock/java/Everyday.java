@@ -6,6 +6,7 @@ import java.util.Collections;
 import java.util.List;
 import java.util.Set;
 import java.util.TreeSet;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.concurrent.atomic.AtomicInteger;
@@ -18,9 +19,9 @@ import org.apache.rocketmq.client.consumer.listener.ConsumeConcurrentlyStatus;
 import org.apache.rocketmq.client.consumer.listener.ConsumeOrderlyStatus;
 import org.apache.rocketmq.client.consumer.listener.MessageListenerConcurrently;
 import org.apache.rocketmq.client.consumer.listener.MessageListenerOrderly;
-import org.apache.rocketmq.client.exception.MQClientException;
 import org.apache.rocketmq.client.producer.DefaultMQProducer;
 import org.apache.rocketmq.client.producer.LocalTransactionState;
+import org.apache.rocketmq.client.producer.RequestCallback;
 import org.apache.rocketmq.client.producer.TransactionListener;
 import org.apache.rocketmq.client.producer.TransactionMQProducer;
 import org.apache.rocketmq.common.consumer.ConsumeFromWhere;
@@ -234,19 +235,21 @@ public final class Everyday {
         return sender.sendMessageInTransaction(new Message(topic, bytes("x")), null).toString();
     }
 
+    /** Uses a callback, because the blocking form wakes its caller before it stores the cause of a failure. */
     private String request() throws Exception {
-        String topic = made("request");
-        for (int tries = 1; ; tries++) {
-            try {
-                producer.request(new Message(topic, bytes("?")), 10_000);
-                return "answered";
-            } catch (MQClientException refused) {
-                // The client wakes its caller before it stores the cause, which is then missing.
-                if (refused.getCause() != null || tries == 5) {
-                    throw refused;
-                }
+        CompletableFuture<String> outcome = new CompletableFuture<>();
+        producer.request(new Message(made("request"), bytes("?")), new RequestCallback() {
+            @Override
+            public void onSuccess(Message reply) {
+                outcome.complete("accepted");
             }
-        }
+
+            @Override
+            public void onException(Throwable error) {
+                outcome.completeExceptionally(error);
+            }
+        }, 10_000);
+        return outcome.get();
     }
 
     private String sql92() throws Exception {
