@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use signpost_raft::machine::Index;
 
 use crate::routes::command::{BrokerName, ClusterName};
-use crate::routes::group::Progress;
+use crate::routes::group::{Group, Progress};
 
 /// How many brokers are remembered, in all and of one name. Further ones are not heard.
 const BROKERS_MAX: usize = 50_000;
@@ -286,10 +286,21 @@ impl Heartbeats {
     }
 
     /// Forgets the brokers that have long been silent. Members stay, so that their logs can be compared when they return.
-    pub(super) fn sweep(&mut self, now: Duration, is_member: impl Fn(&str, &Beat) -> bool) {
+    /// In an out-of-date group the broker with the latest log stays too, because it may have replaced the master.
+    pub(super) fn sweep<'g>(&mut self, now: Duration, groups: impl Fn(&str) -> Option<&'g Group>) {
         self.by_name.retain(|name, brokers| {
-            let is_old = |entry: &Entry| now > entry.at + KEPT_FOR && !is_member(name, &entry.beat);
-            let old = brokers.extract_if(.., |broker| self.entries.get(broker).is_some_and(is_old));
+            let group = groups(name);
+            let latest = group.filter(|group| group.is_out_of_date()).and_then(|group| {
+                brokers.iter().copied().max_by_key(|broker| {
+                    let Entry { beat, before_start, .. } = self.entries.get(broker)?;
+                    beat.progress.max(*before_start).filter(|_| beat.cluster == group.cluster)
+                })
+            });
+            let is_member = |beat: &Beat| group.is_some_and(|of| of.is_at(beat.id, &beat.address));
+            let is_old = |entry: &Entry| now > entry.at + KEPT_FOR && !is_member(&entry.beat);
+            let old = brokers.extract_if(.., |broker| {
+                Some(*broker) != latest && self.entries.get(broker).is_some_and(is_old)
+            });
             for broker in old.collect::<Vec<_>>() {
                 self.entries.remove(&broker);
             }

@@ -89,9 +89,7 @@ impl NameService {
             }
             if now >= swept + SWEEP_INTERVAL {
                 let view = self.reads.view_unchecked();
-                controller.heartbeats.lock().sweep(now, |name, beat| {
-                    view.tables.group(name).is_some_and(|group| group.is_at(beat.id, &beat.address))
-                });
+                controller.heartbeats.lock().sweep(now, |name| Some(view.tables.group(name)?));
                 let mut memory = controller.memory.lock();
                 memory.last_heard.retain(|name, _| view.tables.group(name).is_some());
                 swept = now;

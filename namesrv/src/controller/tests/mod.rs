@@ -351,8 +351,13 @@ fn the_late_end_of_a_former_connection_means_nothing() {
         heartbeats.hear(10, "a", beat(id), SECOND);
     }
     assert_eq!(heartbeats.of("a", SECOND).count(), 128);
-    heartbeats.sweep(3_600 * SECOND, |_, beat| beat.id == 5);
-    assert_eq!(heartbeats.of("a", SECOND).count(), 1, "only the member stays");
+    heartbeats.hear(10, "a", reporting(9, 2, Some(200)).beat, SECOND);
+    let restored = after(&group(), GroupChange::Adopt { master_epoch: 2 });
+    for (group, kept) in [(restored, &[1, 2, 3, 4, 9][..]), (group(), &[1, 2, 3, 4])] {
+        heartbeats.sweep(3_600 * SECOND, |_| Some(&group));
+        let ids = Vec::from_iter(heartbeats.of("a", SECOND).map(|heard| heard.beat.id));
+        assert_eq!(ids, kept, "the members stay, and the latest log until there is a master");
+    }
 }
 
 #[tokio::test(start_paused = true)]
