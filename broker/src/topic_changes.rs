@@ -8,6 +8,9 @@ use signpost_remoting::ExtFields;
 use signpost_remoting::broker::{CHANGE_CLUSTER, CHANGE_INDEX};
 use tokio::time::Instant;
 
+use crate::names;
+use crate::refused::Refused;
+
 /// Topics whose last change is remembered.
 const TOPICS_MAX: usize = 10_000;
 
@@ -19,10 +22,12 @@ pub(crate) struct LogPosition<'a> {
 }
 
 impl<'a> LogPosition<'a> {
-    /// The position that a request names.
-    pub(crate) fn of(ext: &'a ExtFields) -> Option<Self> {
-        let index = ext.get(CHANGE_INDEX)?.parse().ok()?;
-        Some(Self { cluster: ext.get(CHANGE_CLUSTER)?, index })
+    /// The position that a request names. The cluster's id is bounded, because each unfinished deletion keeps a copy.
+    pub(crate) fn of(ext: &'a ExtFields) -> Result<Option<Self>, Refused> {
+        let Some(cluster) = ext.get(CHANGE_CLUSTER) else { return Ok(None) };
+        names::check(cluster).map_err(|why| Refused::system(format!("{CHANGE_CLUSTER} {why}")))?;
+        let index = ext.get(CHANGE_INDEX).and_then(|index| index.parse().ok());
+        Ok(index.map(|index| Self { cluster, index }))
     }
 }
 

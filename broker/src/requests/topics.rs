@@ -107,7 +107,7 @@ impl Service {
         };
         let attributes = TopicAttributesHeader::from_ext(&request.ext)?.attributes;
         let attributes = attributes.unwrap_or_default();
-        let position = LogPosition::of(&request.ext);
+        let position = LogPosition::of(&request.ext)?;
         if position.is_none() {
             self.wait_until_deletion_is_confirmed(&header.topic).await?;
         }
@@ -125,7 +125,7 @@ impl Service {
     /// topic that is created under that name later.
     pub(super) async fn delete_topic(self: Arc<Self>, request: RemotingCommand) -> Answer {
         let name = TopicHeader::from_ext(&request.ext)?.topic;
-        let position = LogPosition::of(&request.ext);
+        let position = LogPosition::of(&request.ext)?;
         if position.is_none() {
             names::check_topic(&name)?;
         }

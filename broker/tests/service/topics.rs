@@ -73,6 +73,8 @@ async fn a_change_that_arrives_late_changes_nothing() {
     stage.producer().store("T", 3, &["kept"]).await;
     assert_eq!(consumer.call(215, &deleted).await.code, 0);
     assert_eq!(consumer.call(17, &at("6", &topic_fields("T", "2", "6"))).await.code, 0);
+    let too_long = [("topic", "T"), ("signpostIndex", "9"), ("signpostCluster", &"c".repeat(128))];
+    assert_eq!(consumer.call(215, &too_long).await.code, response::SYSTEM_ERROR);
     assert_eq!(consumer.pull("T", 3, 0).await.bodies(), ["kept"]);
     // That of a tool, which has no place in the log, is carried out whenever it comes.
     assert_eq!(consumer.call(215, &[("topic", "T")]).await.code, 0);
