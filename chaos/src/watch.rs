@@ -181,7 +181,6 @@ impl Seen {
 
 #[cfg(test)]
 mod tests {
-
     use super::*;
 
     fn said(role: &str, term: Term, applied: Index, digest: &str) -> Option<ClusterStatus> {

@@ -16,7 +16,7 @@ use signpost_raft::disk::sled::{DiskOpenError, SledDisk, SledOptions};
 use signpost_raft::disk::{Disk, Table, VALUE_BYTES_MAX, is_transient};
 use signpost_testkit::needs::{Need, skipped};
 use signpost_testkit::power_cut::writes_before;
-use signpost_testkit::random::number_from;
+use signpost_testkit::random::{Random, number_from};
 use signpost_testkit::small_disk;
 
 const CACHE_BYTES: u64 = 16 << 20;
@@ -124,15 +124,12 @@ fn a_directory_whose_disk_was_full_opens_again_and_has_lost_nothing() {
     for seed in 0..DIRS {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let mut writes = 0;
-        let mut dice = seed;
+        let mut dice = Random::new(seed);
         for round in 0..ROUNDS {
-            dice = dice
-                .wrapping_mul(6_364_136_223_846_793_005)
-                .wrapping_add(1_442_695_040_888_963_407);
             // Hardly any room, or some beside what there is.
             let kibibytes = 8 + match round % 4 {
-                0 => (dice >> 33) % 256,
-                _ => (longest_file(dir.path()) >> 10) + (dice >> 33) % 1_536,
+                0 => dice.number() % 256,
+                _ => (longest_file(dir.path()) >> 10) + dice.number() % 1_536,
             };
             let (acknowledgements, said) = fill(dir.path(), writes, kibibytes, round % 2 == 1);
             let place = match &said {

@@ -97,7 +97,6 @@ impl HandledFile {
 
 #[cfg(test)]
 mod tests {
-
     use super::*;
 
     #[test]

@@ -48,19 +48,16 @@ mod tests {
     use tokio::time::{Instant, sleep};
 
     use super::*;
-    use crate::types::{Entry, EntryPayload, Payload, Vote, log_id};
+    use crate::store::tests::toy::command_entry;
+    use crate::types::Vote;
 
     /// What is sent, and at which millisecond, if appends with this many entries come after these pauses.
     async fn sent(coming: &'static [(u64, u64)], is_batch_waiting: bool) -> Vec<(u128, usize)> {
-        let entry = |index| Entry {
-            log_id: log_id(1, index),
-            payload: EntryPayload::Normal(Payload(Bytes::new())),
-        };
         let appends = stream::iter(coming).then(move |&(pause_ms, entries)| async move {
             if pause_ms > 0 {
                 sleep(Duration::from_millis(pause_ms)).await;
             }
-            let entries = (0..entries).map(entry).collect();
+            let entries = (0..entries).map(|index| command_entry(1, index, Bytes::new())).collect();
             Append { vote: Vote::new(1, 1), prev_log_id: None, entries, leader_commit: None }
         });
         let begun = Instant::now();

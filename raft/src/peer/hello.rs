@@ -206,13 +206,8 @@ pub(crate) mod samples {
 
     /// An empty replica whose disk has the same number.
     pub(crate) fn empty(id: NodeId) -> ReplicaInfo {
-        ReplicaInfo {
-            id,
-            disk_id: Uuid::from_u128(id.into()),
-            http: format!("h{id}:8876"),
-            remoting: format!("h{id}:9876"),
-            ..ReplicaInfo::default()
-        }
+        let Member { http, remoting, disk_id, .. } = member(id, id.into());
+        ReplicaInfo { id, disk_id, http, remoting, ..ReplicaInfo::default() }
     }
 
     /// A member of cluster 7 that knows these members and their disks.

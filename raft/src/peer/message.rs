@@ -6,14 +6,14 @@
 use bytes::Bytes;
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    TransferLeaderResponse,
 };
 use serde::{Deserialize, Serialize};
 
 use super::version::PROTOCOL_VERSION;
 use crate::machine::{Index, Term};
 use crate::store::snapshot::SnapshotHeader;
-use crate::types::{LogId, SnapshotMeta, TypeConfig, Vote};
+use crate::types::{LogId, SnapshotMeta, TypeConfig, Vote, VoteRequest, VoteResponse};
 
 /// A request to another replica.
 #[derive(Serialize, Deserialize)]
@@ -21,9 +21,9 @@ pub(crate) enum PeerRequest {
     /// AppendEntries of the Raft paper. Without entries it is a heartbeat.
     Append(AppendEntriesRequest<TypeConfig>),
     /// RequestVote of the Raft paper.
-    Vote(VoteRequest<TypeConfig>),
+    Vote(VoteRequest),
     /// Asks whether the other replica would vote for the sender (Raft thesis, 9.6).
-    PreVote(VoteRequest<TypeConfig>),
+    PreVote(VoteRequest),
     /// Leadership transfer (Raft thesis, 3.10).
     Transfer(TransferLeaderRequest<TypeConfig>),
     /// Begins a snapshot. Its chunks follow.
@@ -60,7 +60,7 @@ pub(crate) enum PeerResponse {
     /// To `Append`.
     Append(AppendEntriesResponse<TypeConfig>),
     /// To `Vote` and `PreVote`.
-    Vote(VoteResponse<TypeConfig>),
+    Vote(VoteResponse),
     /// To `Transfer`.
     Transfer(TransferLeaderResponse<TypeConfig>),
     /// To `SnapshotBegin` and `SnapshotChunk`.

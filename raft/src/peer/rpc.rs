@@ -22,7 +22,7 @@ use openraft::network::v2::RaftNetworkV2;
 use openraft::network::{RPCOption, RPCTypes, stream_append_sequential};
 use openraft::raft::{
     AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    TransferLeaderResponse,
 };
 use openraft::{AnyError, RaftNetworkFactory};
 use parking_lot::Mutex;
@@ -42,12 +42,13 @@ use crate::large;
 use crate::machine::{Index, NodeId};
 use crate::shared::Core;
 use crate::store::snapshot::{Snapshot, SnapshotData};
-use crate::types::{Entry, EntryPayload, Peer, TypeConfig, Vote};
+use crate::types::{Entry, EntryPayload, Peer, TypeConfig, Vote, VoteRequest, VoteResponse};
 
 /// A connection that has been unused for longer is not taken over.
 const UNUSED_MAX: Duration = Duration::from_secs(2);
 
 type RpcError = RPCError<TypeConfig>;
+type RpcResult<T> = Result<T, RpcError>;
 
 /// The log connections of dropped clients, each with the time since which it is unused.
 type UnusedConnections = Mutex<BTreeMap<NodeId, (Peer, Connection, Instant)>>;
@@ -139,7 +140,7 @@ impl PeerClient {
         action: RPCTypes,
         request: &PeerRequest,
         within: Duration,
-    ) -> Result<PeerResponse, RpcError> {
+    ) -> RpcResult<PeerResponse> {
         let answered = timeout(within, self.connection.call(&self.target, request)).await;
         self.check(action, answered, within)
     }
@@ -149,7 +150,7 @@ impl PeerClient {
         &mut self,
         parts: &[PeerRequest],
         within: Duration,
-    ) -> Result<PeerResponse, RpcError> {
+    ) -> RpcResult<PeerResponse> {
         let exchange = async {
             for part in parts {
                 self.connection.send(part).await?;
@@ -165,7 +166,7 @@ impl PeerClient {
         action: RPCTypes,
         answered: Result<Result<PeerResponse, DialError>, Elapsed>,
         within: Duration,
-    ) -> Result<PeerResponse, RpcError> {
+    ) -> RpcResult<PeerResponse> {
         match answered {
             Ok(Ok(PeerResponse::Failed(why))) => Err(network_error(&io::Error::other(why))),
             Ok(Ok(response)) => {
@@ -252,7 +253,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         &mut self,
         rpc: Append,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RpcError> {
+    ) -> RpcResult<AppendEntriesResponse<TypeConfig>> {
         let bytes = command_bytes(&rpc);
         // An append that times out too early is sent again in full, which adds load to a machine that is already busy.
         let within = match self.target.purpose {
@@ -276,10 +277,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         &'s mut self,
         appends: S,
         option: RPCOption,
-    ) -> BoxFuture<
-        's,
-        Result<BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RpcError>>, RpcError>,
-    >
+    ) -> BoxFuture<'s, RpcResult<BoxStream<'s, RpcResult<StreamAppendResult<TypeConfig>>>>>
     where
         S: Stream<Item = Append> + Send + Unpin + 'static,
     {
@@ -287,22 +285,14 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         stream_append_sequential(self, appends, option)
     }
 
-    async fn vote(
-        &mut self,
-        rpc: VoteRequest<TypeConfig>,
-        option: RPCOption,
-    ) -> Result<VoteResponse<TypeConfig>, RpcError> {
+    async fn vote(&mut self, rpc: VoteRequest, option: RPCOption) -> RpcResult<VoteResponse> {
         match self.call(RPCTypes::Vote, &PeerRequest::Vote(rpc), option.hard_ttl()).await? {
             PeerResponse::Vote(response) => Ok(response),
             _ => Err(self.unexpected_response()),
         }
     }
 
-    async fn pre_vote(
-        &mut self,
-        rpc: VoteRequest<TypeConfig>,
-        option: RPCOption,
-    ) -> Result<VoteResponse<TypeConfig>, RpcError> {
+    async fn pre_vote(&mut self, rpc: VoteRequest, option: RPCOption) -> RpcResult<VoteResponse> {
         match self.call(RPCTypes::Vote, &PeerRequest::PreVote(rpc), option.hard_ttl()).await? {
             PeerResponse::Vote(response) => Ok(response),
             _ => Err(self.unexpected_response()),
@@ -328,7 +318,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         &mut self,
         req: TransferLeaderRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<TransferLeaderResponse<TypeConfig>, RpcError> {
+    ) -> RpcResult<TransferLeaderResponse<TypeConfig>> {
         let request = PeerRequest::Transfer(req);
         match self.call(RPCTypes::TransferLeader, &request, option.hard_ttl()).await? {
             PeerResponse::Transfer(response) => Ok(response),

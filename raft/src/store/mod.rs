@@ -118,4 +118,4 @@ fn index_of(log_id: Option<LogId>) -> u64 {
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

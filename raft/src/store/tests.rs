@@ -10,4 +10,4 @@ mod recovery;
 mod script;
 mod snapshot;
 mod suite;
-mod toy;
+pub(crate) mod toy;

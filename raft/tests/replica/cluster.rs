@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
+use std::future::ready;
 use std::net::TcpListener;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
@@ -17,7 +18,7 @@ use signpost_raft::machine::NodeId;
 use signpost_raft::network::{Network, Tcp, secured};
 use signpost_raft::replica::{Applied, OpenError, ProposeError, Replica};
 use signpost_raft::status::Status;
-use signpost_testkit::wait::until_seen;
+use signpost_testkit::wait::{self, until_seen};
 use signpost_tls::PortSecurity;
 use tempfile::TempDir;
 use tokio::runtime::{Builder, Runtime};
@@ -44,17 +45,9 @@ pub(crate) fn soon() -> Instant {
 
 /// Waits until a condition holds.
 pub(crate) async fn until(what: &str, mut condition: impl FnMut() -> bool) {
-    retry(|| if condition() { Ok(()) } else { Err(what) }).await;
-}
-
-/// Tries something until it succeeds.
-async fn retry<T, E: Display>(mut attempt: impl FnMut() -> Result<T, E>) -> T {
     let deadline = soon();
-    loop {
-        match attempt() {
-            Ok(done) => return done,
-            Err(error) => assert!(Instant::now() < deadline, "not in time: {error}"),
-        }
+    while !condition() {
+        assert!(Instant::now() < deadline, "not in time: {what}");
         sleep(Duration::from_millis(1)).await;
     }
 }
@@ -248,7 +241,7 @@ impl Cluster {
             return listener;
         }
         // The former replica may still use the port.
-        retry(|| TcpListener::bind(&self.common.peers[&id])).await
+        wait::until("the port is free", || ready(TcpListener::bind(&self.common.peers[&id]))).await
     }
 
     pub(crate) async fn start_in(
@@ -258,7 +251,7 @@ impl Cluster {
         listener: TcpListener,
     ) -> Result<Node, OpenError> {
         // The former replica uses the directory until the last of its tasks has ended.
-        let disk = retry(|| SledDisk::open(path, 16 * 1024 * 1024)).await;
+        let disk = wait::until("the disk opens", || ready(SledDisk::open(path, 16 << 20))).await;
         self.open(config, disk, listener).await
     }
 

@@ -89,11 +89,10 @@ impl Tail {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::{Payload, log_id};
+    use crate::store::tests::toy::command_entry;
 
     fn entry(index: Index, bytes: usize) -> Entry {
-        let payload = EntryPayload::Normal(Payload(vec![0; bytes].into()));
-        Entry { log_id: log_id(1, index), payload }
+        command_entry(1, index, vec![0; bytes].into())
     }
 
     fn indices(tail: &Tail, first: Index, end: Index) -> Vec<Index> {

@@ -81,7 +81,7 @@ async fn fails_cleanly(fault: impl FnOnce(&SimulatedDisk), loss: Loss, context: 
     let mut script = Script::new(5).await;
     let disk = script.disk.clone();
     fault(&disk);
-    let Err(error) = script.run(30).await else { return false };
+    let Err(error) = script.run(OPERATIONS).await else { return false };
     assert_ne!(error.kind(), io::ErrorKind::InvalidData, "{context}: {error}");
     assert!(script.store.failure().is_some(), "{context}: the failure is not remembered");
     // The fault is over; but what a disk has failed to write, it has failed to write.

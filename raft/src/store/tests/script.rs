@@ -7,6 +7,7 @@ use std::io;
 use std::time::Duration;
 
 use openraft::storage::{RaftLogReader, RaftLogStorage, RaftSnapshotBuilder, RaftStateMachine};
+use signpost_testkit::random::Random;
 
 use super::toy;
 use crate::disk::simulated::SimulatedDisk;
@@ -36,7 +37,7 @@ pub(super) struct Script {
     pub(super) disk: SimulatedDisk,
     pub(super) store: Store,
     machine: MachineStore,
-    chance: u64,
+    chance: Random,
     term: u64,
     /// What the store holds when the running operation is acknowledged.
     attempted: Held,
@@ -54,7 +55,7 @@ impl Script {
             disk,
             store,
             machine,
-            chance: seed,
+            chance: Random::new(seed),
             term: 0,
             attempted: Held::default(),
             acknowledgements: vec![(0, Held::default())],
@@ -85,12 +86,7 @@ impl Script {
 
     /// A number below `bound`.
     pub(super) fn random(&mut self, bound: u64) -> u64 {
-        // The constants of Knuth's MMIX generator; the low bits of such generators repeat early.
-        self.chance = self
-            .chance
-            .wrapping_mul(6_364_136_223_846_793_005)
-            .wrapping_add(1_442_695_040_888_963_407);
-        (self.chance >> 33) % bound
+        self.chance.number() % bound
     }
 
     /// Performs one operation, whichever the seed says.

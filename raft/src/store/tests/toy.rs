@@ -102,7 +102,7 @@ pub(super) fn entry(term: u64, index: Index, bytes: usize) -> Entry {
     command_entry(term, index, Bytes::from(command))
 }
 
-pub(super) fn command_entry(term: u64, index: Index, command: Bytes) -> Entry {
+pub(crate) fn command_entry(term: u64, index: Index, command: Bytes) -> Entry {
     Entry { log_id: log_id(term, index), payload: EntryPayload::Normal(Payload(command)) }
 }
 
