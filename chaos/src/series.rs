@@ -118,17 +118,14 @@ async fn one(planned: PlannedRun, place: &SeriesSettings) -> Result<FinishedRun,
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::PermissionsExt;
-
     use super::*;
     use crate::verdict::Verdict;
 
     #[tokio::test]
     async fn a_run_that_gives_no_verdict_is_no_pass() {
         let dir = tempfile::tempdir().expect("a temporary directory");
-        let program = dir.path().join("program");
-        std::fs::write(&program, "#!/bin/sh\necho 'why it ended' >&2\nexit 1\n").expect("written");
-        std::fs::set_permissions(&program, PermissionsExt::from_mode(0o700)).expect("set");
+        // The shell finds no script named `chaos`, and says so.
+        let program = "sh".into();
         let place = SeriesSettings { program, dir: dir.path().into(), data_dir: None, at_once: 2 };
         let planned = |seed| PlannedRun { name: "one".into(), seed, words: Vec::new() };
         let (stop, mut heard) = (CancellationToken::new(), 0);
@@ -138,7 +135,7 @@ mod tests {
         for one in came {
             assert_eq!(one.judgement.verdict, Verdict::Unknown);
             let doubt = &one.judgement.doubts[0].text;
-            assert!(doubt.contains("why it ended"), "{doubt}");
+            assert!(doubt.contains("sh: "), "{doubt}");
         }
         stop.cancel();
         let none = run(vec![planned(3)], &place, &stop, |_| ()).await.expect("nothing to start");

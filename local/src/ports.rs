@@ -3,7 +3,7 @@
 
 use std::fs::{File, OpenOptions, create_dir_all};
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::ops::Range;
 
 use rustix::fs::{FlockOperation, flock};
@@ -36,7 +36,10 @@ impl Ports {
         loop {
             for port in &mut self.free {
                 let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
-                if TcpListener::bind(address).is_ok() {
+                // The probe must not listen: a child that another thread is starting would keep the port for a moment.
+                let probe = tokio::net::TcpSocket::new_v4()?;
+                probe.set_reuseaddr(true)?;
+                if probe.bind(address).is_ok() {
                     return Ok(address);
                 }
             }
@@ -73,5 +76,13 @@ mod tests {
             assert!(taken.insert(one.take().expect("a port")));
             assert!(taken.insert(other.take().expect("a port")));
         }
+    }
+
+    #[test]
+    fn a_port_with_a_listener_is_skipped() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a listener");
+        let busy = listener.local_addr().expect("its address");
+        let mut ports = Ports { free: busy.port()..busy.port() + 1, locks: Vec::new() };
+        assert_ne!(ports.take().expect("a port"), busy);
     }
 }

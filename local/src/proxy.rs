@@ -166,7 +166,9 @@ mod tests {
             proxy.stop().await;
             assert_eq!(end.read(&mut read).await.expect("an end"), 0);
             assert_eq!(client.read(&mut read).await.expect("an end"), 0);
-            assert!(TcpStream::connect(at).await.is_err(), "it is gone");
+            // A child that another test is starting keeps the listener for a moment.
+            let refused = async { while TcpStream::connect(at).await.is_ok() {} };
+            timeout(Duration::from_secs(30), refused).await.expect("it is gone");
         }
     }
 }

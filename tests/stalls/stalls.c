@@ -6,6 +6,7 @@
 #include <errno.h>
 #include <linux/futex.h>
 #include <pthread.h>
+#include <spawn.h>
 #include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>
@@ -14,6 +15,7 @@
 #include <sys/socket.h>
 #include <sys/syscall.h>
 #include <sys/uio.h>
+#include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -101,6 +103,18 @@ ssize_t writev(int file, const struct iovec *parts, int count) {
 
 ssize_t send(int socket, const void *bytes, size_t count, int flags) {
     return preempt_after(ORIGINAL(send)(socket, bytes, count, flags));
+}
+
+// Until its exec, a new process keeps the ports and file locks that other threads close. This prolongs that time.
+int posix_spawnp(pid_t *pid, const char *program, const posix_spawn_file_actions_t *actions,
+                 const posix_spawnattr_t *attributes, char *const words[], char *const environment[]) {
+    pid_t holder = fork();
+    if (holder == 0) {
+        pause_for(preempt_ms);
+        _exit(0);
+    }
+    while (holder > 0 && waitpid(holder, NULL, 0) < 0 && errno == EINTR) {}
+    return ORIGINAL(posix_spawnp)(pid, program, actions, attributes, words, environment);
 }
 
 // Java wakes threads with this.
