@@ -43,6 +43,8 @@ async fn a_stock_pair_changes_its_master_and_a_kill_loses_nothing() {
     let ((), (), mut mqadmin) =
         tokio::join!(a.run(), b.run(), Mqadmin::start(&cluster, Version::Five, "mqadmin", &[]));
     let first = in_sync(&cluster).await;
+    let words = ["getControllerMetaData", "-a", &controllers[0].to_string()];
+    mqadmin.until(&words, |said| said.out.contains("#ControllerLeaderAddress")).await;
     let (mut master, mut slave) = if is_master(&first, &a) { (a, b) } else { (b, a) };
     // A slave copies its master's topics only every ten seconds.
     for broker in [&master, &slave] {

@@ -99,6 +99,7 @@ pub(super) async fn failures(side: &mut Side, broker: &Ours) {
     assert_eq!((dead.body.as_ref(), dead.reconsume_times), (&b"poison"[..], 3));
     assert_eq!(dead.property("KEYS"), Some("poison-key"));
     assert_eq!(dead.property("RETRY_TOPIC"), Some(&*topic));
+    clients.received(&group, &topic, |got| !bodies(got, "healthy").is_empty()).await;
     assert_eq!(given(&[clients.heard()], &group, &topic, "healthy").len(), 1);
 }
 

@@ -47,6 +47,13 @@ public final class Everyday {
     private Everyday(String prefix) throws Exception {
         this.prefix = prefix;
         producer = new DefaultMQProducer(prefix + "-producers");
+        start(producer);
+    }
+
+    /** The first send loads classes and creates its topic, which can take more than the usual 3 s. */
+    private static void start(DefaultMQProducer producer) throws Exception {
+        producer.setSendMsgTimeout(10_000);
+        producer.setMqClientApiTimeout(10_000);
         producer.start();
     }
 
@@ -133,7 +140,7 @@ public final class Everyday {
         consumer.subscribe(made("lite"), "*");
         consumer.start();
         Set<String> got = new TreeSet<>();
-        for (long end = end(30); got.size() < MESSAGES && System.nanoTime() < end; ) {
+        for (long end = end(40); got.size() < MESSAGES && System.nanoTime() < end; ) {
             consumer.poll(1000).forEach(message -> got.add(text(message)));
         }
         consumer.shutdown();
@@ -144,7 +151,7 @@ public final class Everyday {
     private String trace() throws Exception {
         DefaultMQProducer traced = new DefaultMQProducer(prefix + "-traced", null, true, null);
         traced.setInstanceName("traced");
-        traced.start();
+        start(traced);
         traced.send(new Message(made("trace"), bytes("traced")));
         DefaultMQAdminExt admin = admin();
         long traces = 0;
@@ -179,8 +186,12 @@ public final class Everyday {
     /** An ordered consumer gives a message up; the next one comes all the same. */
     private String poisonInOrder() throws Exception {
         String topic = prefix + "-ordered";
+        // A send with a queue selector is not retried, so this topic has one queue instead.
+        DefaultMQProducer sender = new DefaultMQProducer(prefix + "-ordered-producers");
+        sender.setDefaultTopicQueueNums(1);
+        start(sender);
         for (String body : List.of("poison", "healthy")) {
-            producer.send(new Message(topic, bytes(body)), (queues, message, none) -> queues.get(0), null);
+            sender.send(new Message(topic, bytes(body)));
         }
         DefaultMQPushConsumer consumer = consumer("ordered");
         ConcurrentLinkedQueue<String> got = new ConcurrentLinkedQueue<>();
@@ -230,7 +241,7 @@ public final class Everyday {
                 return LocalTransactionState.COMMIT_MESSAGE;
             }
         });
-        sender.start();
+        start(sender);
         // It ends with the process: the shutdown of 5.x takes three seconds.
         return sender.sendMessageInTransaction(new Message(topic, bytes("x")), null).toString();
     }

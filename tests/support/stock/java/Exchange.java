@@ -133,6 +133,8 @@ public final class Exchange {
     private static DefaultMQProducer producer(String group) throws Exception {
         DefaultMQProducer producer = new DefaultMQProducer(group);
         producer.setPollNameServerInterval(1000);
+        // The first send loads classes and may create its topic, which can take more than the usual 3 s.
+        producer.setSendMsgTimeout(10_000);
         producer.start();
         return producer;
     }
