@@ -31,7 +31,7 @@ async fn no_message_is_lost_when_the_name_leader_dies() {
     broker.says(": registered ").await;
     let log = broker.log();
     assert_eq!(log.lines().filter(|line| line.contains(": registered ")).count(), 1, "{log}");
-    broker.assert_clean_log(&["name cluster: will try again"]);
+    broker.assert_clean_log(&[]);
     drop(broker);
     let dir = cluster.path("broker-a");
     let log_id = signpost_broker::log_id(&dir).expect("its identity");

@@ -25,13 +25,7 @@ const FAILED: i32 = 1;
 
 #[tokio::test]
 async fn a_replica_whose_disk_was_full_comes_back_with_all_that_was_acknowledged() {
-    let settings = Settings::default()
-        .allow("File too large")
-        // openraft's words when something reaches its core after that has ended: a request, or the
-        // answer to a heartbeat that was under way.
-        .allow("failed to receive from RaftCore")
-        .allow("ERROR openraft::core::heartbeat::worker");
-    let cluster = Cluster::prepare(settings).await;
+    let cluster = Cluster::prepare(Settings::default().allow("File too large")).await;
     let full = cluster.ids()[0];
     cluster.launch_by(full, small_disk::launcher(KIBIBYTES));
     cluster.start_all().await;

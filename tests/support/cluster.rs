@@ -32,6 +32,10 @@ static MACHINE: RwLock<()> = RwLock::const_new(());
 const ALLOWED_ALWAYS: &[&str] = &[
     // openraft logs each call that reaches nobody, as happens when peers are killed, paused and started.
     " WARN openraft::",
+    // openraft logs these when a request, or the answer to a heartbeat, reaches a replica that is stopping.
+    "failed to receive from RaftCore",
+    " to RaftCore; when:",
+    ": raft stopped",
     // Peers refuse the first calls of the bootstrapping replica, until they learn the cluster's name.
     "this replica belongs to no cluster yet, and was not expected in yours",
     // On a busy machine a leader may be out of touch for a quarter of a short lease, which harms nobody.

@@ -76,10 +76,12 @@ impl Process {
         said.unwrap_or_else(|error| panic!("{error}"));
     }
 
-    /// Asserts that its log has no warning, error or panic, except those with a fragment that is `allowed`.
+    /// Asserts that its log has no warning, error or panic, except those of a busy machine or with an `allowed` fragment.
     #[track_caller]
     pub(crate) fn assert_clean_log(&self, allowed: &[&str]) {
-        assert_eq!(super::logs::unexpected(&self.log(), allowed), [""; 0], "{}", self.name());
+        let of_the_machine = ["name cluster: will try again", "the system allows this process"];
+        let allowed = [allowed, &of_the_machine].concat();
+        assert_eq!(super::logs::unexpected(&self.log(), &allowed), [""; 0], "{}", self.name());
     }
 }
 

@@ -67,7 +67,9 @@ fn parse(record: &str) -> Vec<Event> {
             continue;
         }
         let (name, arguments) = rest.split_once('(').unwrap_or_else(|| panic!("{line:.80}"));
-        let unfinished = arguments.strip_suffix("<unfinished ...>");
+        let unfinished = ["<unfinished ...>", "<detached ...>"]
+            .iter()
+            .find_map(|end| arguments.strip_suffix(end));
         events.push(Event::Called { thread, call: call(name, unfinished.unwrap_or(arguments)) });
         if unfinished.is_none() {
             events.push(Event::Returned { thread, result: result(arguments) });

@@ -93,8 +93,7 @@ async fn what_was_started_again_as_told_stops_with_it() {
     dev.stop().await;
     dev.says("broker-b did not stop within 12s and was killed").await;
     for process in &mut restarted {
-        let ended = process.end();
-        assert_eq!(ended.and_then(|status| status.code()), Some(0), "{}", process.log());
+        assert_eq!(process.ended().await.code(), Some(0), "{}", process.log());
     }
     let left = std::fs::read_dir(site.dir.path()).expect("a directory").flatten();
     let left: Vec<_> = left.filter(|entry| entry.path().is_dir()).collect();

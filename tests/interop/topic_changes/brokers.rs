@@ -9,14 +9,6 @@ use signpost_local::proxy::Proxy;
 use crate::support::cluster::Cluster;
 use crate::support::process::Process;
 
-/// What a broker's log may say beside "all is well", for that is what happens here.
-const ALLOWED: &[&str] = &[
-    "name cluster: will try again",
-    "registration is gone: registering again",
-    "cut the commit log's torn tail",
-    "the system allows this process",
-];
-
 const SIGTERM: i32 = 15;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -89,7 +81,9 @@ impl Broker {
     /// Nothing in its log is unexpected, and it runs.
     pub(crate) fn assert_sound(&mut self) {
         assert_eq!(self.process.end(), None, "{} ended by itself", self.name);
-        self.process.assert_clean_log(ALLOWED);
+        let expected =
+            ["registration is gone: registering again", "cut the commit log's torn tail"];
+        self.process.assert_clean_log(&expected);
     }
 }
 
