@@ -74,6 +74,7 @@ fn a_project_of_its_own_compiles_with_them() {
     );
     let write = |file, text: String| fs::write(project.path().join(file), text).expect("written");
     write("Cargo.toml", manifest);
+    write("Cargo.lock", fs::read_to_string(workspace().join("Cargo.lock")).expect("read"));
     let main = "\n#[tokio::main]\nasync fn main() { example().await.expect(\"sent\") }\n";
     write("src/main.rs", example_of("producer/src/lib.rs") + main);
     write("src/bin/manual.rs", example_of("docs/CONSUMER.md"));

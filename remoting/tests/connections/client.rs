@@ -41,7 +41,9 @@ async fn a_closed_connection_is_made_anew_by_the_next_call() {
 
 #[tokio::test]
 async fn nobody_listening_is_definite() {
-    let address = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let reserved = tokio::net::TcpSocket::new_v4().unwrap();
+    reserved.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let address = reserved.local_addr().unwrap();
     let (client, address) = (Client::new(ClientOptions::default()), address.to_string());
     let error = client.invoke(&address, request(10, 0), 10 * SECOND).await.unwrap_err();
     assert!(error.is_definite() && matches!(error.cause(), Cause::Connect(_)), "{error}");
