@@ -110,7 +110,7 @@ async fn a_route_change_is_learnt_while_all_sends_and_heartbeats_hang() {
 #[tokio::test]
 async fn waiting_for_a_route_is_not_held_against_the_broker() {
     let rules = FaultAvoidance {
-        latency_max: vec![Duration::from_millis(250)],
+        latency_max: vec![Duration::from_secs(1)],
         not_available: vec![Duration::from_secs(60)],
         ..FaultAvoidance::default()
     };
@@ -118,7 +118,7 @@ async fn waiting_for_a_route_is_not_held_against_the_broker() {
     (0..3).for_each(|n| stage.names.set_mode(n, name_cluster::Mode::Hung));
     let producer = stage.producer.clone();
     let first = tokio::spawn(async move { producer.send(&message("x")).await });
-    tokio::time::sleep(Duration::from_millis(600)).await;
+    tokio::time::sleep(Duration::from_millis(1_200)).await;
     assert!(!first.is_finished(), "it waits for its route");
     (0..3).for_each(|n| stage.names.set_mode(n, name_cluster::Mode::Up));
     first.await.unwrap().unwrap();

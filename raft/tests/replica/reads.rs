@@ -67,12 +67,11 @@ async fn a_follower_reads_and_pings_although_its_calls_have_reached_the_limit_of
     let follower = &nodes[0].replica;
     let mut calls = FuturesUnordered::new();
     let refusal = loop {
-        calls.extend((0..256).map(|_| follower.call(lead.id(), Vec::new(), soon())));
-        if let Ok(ended) = timeout(Duration::from_millis(10), calls.next()).await {
-            match ended.expect("calls").expect_err("none is answered") {
-                CallError::NotSent(why) if why.contains("too many calls wait") => {}
-                refusal => break refusal,
-            }
+        // More calls are made only when none has ended, or the leader's refusal would queue behind all of them.
+        match timeout(Duration::from_millis(10), calls.next()).await.ok().flatten() {
+            None => calls.extend((0..256).map(|_| follower.call(lead.id(), Vec::new(), soon()))),
+            Some(Err(CallError::NotSent(why))) if why.contains("too many calls wait") => {}
+            Some(ended) => break ended.expect_err("none is answered"),
         }
     };
     assert_eq!(refusal, CallError::NotSent("the other replica is overloaded".into()));
