@@ -133,6 +133,13 @@ fn candidates<'e>(
 /// Why a group has no master that serves, and what helps. `None` means that it has one, as far as is known.
 pub(super) fn why_no_master(group: &Group, evidence: &GroupEvidence) -> Option<String> {
     const FORCE: &str = "`signpost groups elect NAME --member ID --force`";
+    // `signpost groups` lists only members at their recorded addresses.
+    let is_listed = |of: &Heard| group.is_at(of.beat.id, &of.beat.address);
+    let latest = evidence.heard.iter().max_by_key(|of| (of.latest_log(), is_listed(of)));
+    let unlisted = latest.filter(|of| of.latest_log().is_some() && !is_listed(of));
+    let warning = unlisted.map_or(String::new(), |Heard { beat, .. }| {
+        format!(". First start broker {} at {}: it has the latest log", beat.id, beat.address)
+    });
     Some(match &group.mastership {
         Mastership::Held(master) => {
             let is_needed = |id: &&u64| *id == master || evidence.master_end(group).is_some();
@@ -153,7 +160,7 @@ pub(super) fn why_no_master(group: &Group, evidence: &GroupEvidence) -> Option<S
         Mastership::FirstToAsk => "none of its brokers has asked for a master yet".to_owned(),
         Mastership::Awaited(address) if group.is_out_of_date() => format!(
             "the broker at {address} has registered as the master, but a member that is away or has a later log may have \
-             replaced it. Start all members, or choose the one with the latest log with {FORCE}"
+             replaced it. Start all members, or choose the one with the latest log with {FORCE}{warning}"
         ),
         Mastership::Awaited(address) => format!(
             "its master was at {address}, and does not use this controller yet, or lacks its messages. Start that \
@@ -161,7 +168,7 @@ pub(super) fn why_no_master(group: &Group, evidence: &GroupEvidence) -> Option<S
         ),
         Mastership::Unknown => format!(
             "it was restored or had another controller, and it is not known which was the master. A master that still \
-             runs will register. If none does, or more than one, start all members, and choose the one with the latest log with {FORCE}"
+             runs will register. If none does, or more than one, start all members, and choose the one with the latest log with {FORCE}{warning}"
         ),
     })
 }

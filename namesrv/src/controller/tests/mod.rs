@@ -169,10 +169,12 @@ fn a_group_whose_brokers_know_a_later_epoch_elects_nobody_by_what_it_knew() {
     let [dead, mut moved, mut restarted] = [(); 3].map(|()| closed(4, 30));
     moved.beat.address = "c:1".into();
     restarted.before_start = restarted.beat.progress.take();
-    for member in [dead, moved, restarted] {
+    for (member, is_unlisted) in [(dead, false), (moved, true), (restarted, false)] {
         let with_stale_copy = vec![member, elsewhere(reporting(4, 1, Some(99)))];
         let evidence = judged(&awaiting, with_stale_copy, 60, None);
         assert_eq!(next_change(&awaiting, &evidence, 7, None), None);
+        let why = plan::why_no_master(&awaiting, &evidence).expect("it has none");
+        assert_eq!(why.contains("First start broker 4"), is_unlisted, "{why}");
     }
     // One broker has moved since the backup, and one is new.
     for id in [4, 5] {
@@ -347,11 +349,13 @@ fn the_late_end_of_a_former_connection_means_nothing() {
     heartbeats.hear(8, "a", beat(1), SECOND);
     assert!(heartbeats.ended(7) && is_alive(&heartbeats));
     assert!(heartbeats.ended(8) && !is_alive(&heartbeats) && !heartbeats.ended(9));
+    heartbeats.hear(9, "a", Beat { cluster: "D".into(), ..reporting(8, 3, Some(1)).beat }, SECOND);
     for id in 0..1_000 {
         heartbeats.hear(10, "a", beat(id), SECOND);
     }
     assert_eq!(heartbeats.of("a", SECOND).count(), 128);
     heartbeats.hear(10, "a", reporting(9, 2, Some(200)).beat, SECOND);
+    heartbeats.hear(11, "a", reporting(9, 2, None).beat, SECOND);
     let restored = after(&group(), GroupChange::Adopt { master_epoch: 2 });
     for (group, kept) in [(restored, &[1, 2, 3, 4, 9][..]), (group(), &[1, 2, 3, 4])] {
         heartbeats.sweep(3_600 * SECOND, |_| Some(&group));
