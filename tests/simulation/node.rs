@@ -117,22 +117,17 @@ impl Node {
     fn raft_config(&self, chance: u64) -> Config {
         let known = self.joins.clone().unwrap_or_else(|| BOOTSTRAPPING.collect());
         Config {
-            node_id: self.id,
-            cluster_name: "simulation".into(),
             peers: known.into_iter().chain([self.id]).map(|id| (id, peer_address(id))).collect(),
             http_advertise: http_address(self.id),
             remoting_advertise: String::new(),
             join: self.joins.is_some(),
-            election_timeout_min: Duration::from_millis(150),
             election_timeout_max: ELECTION_MAX,
-            heartbeat_interval: Duration::from_millis(50),
             snapshot_every_entries: self.snapshot_every,
             log_keep_entries: LOG_KEEP_ENTRIES,
-            log_bytes_max: 1 << 30,
-            proposals_max: 1_000,
             seed: chance,
             fresh_disk_id: Uuid::from_u64_pair(self.id, chance),
             journal: Some(self.journal.clone()),
+            ..Config::for_tests(self.id, "simulation")
         }
     }
 
