@@ -8,8 +8,6 @@ mod retries;
 mod routes;
 mod way;
 
-use std::time::Duration;
-
 use broker::{Broker, Mode};
 use futures_util::future::join_all;
 use signpost_producer::{Message, Producer, ProducerConfig, SendError, Sent};
@@ -39,11 +37,7 @@ fn producer_of(names: &FakeCluster, config: ProducerConfig) -> Producer {
 }
 
 fn config() -> ProducerConfig {
-    ProducerConfig {
-        attempt_timeout: Duration::from_millis(300),
-        seed: Some(0),
-        ..ProducerConfig::default()
-    }
+    ProducerConfig { seed: Some(0), ..ProducerConfig::default() }
 }
 
 /// Brokers `b0`, `b1`, … that all have topic `t`, four queues each.

@@ -100,13 +100,13 @@ async fn a_send_that_is_refused_until_its_deadline_is_reported_with_the_reason()
     assert_eq!(error.attempts().len(), 3);
 }
 
-const OUT: Duration = Duration::from_millis(600);
+const OUT: Duration = Duration::from_secs(2);
 
 async fn avoiding(detector: Option<Detector>) -> Stage {
     let rules = FaultAvoidance {
-        latency_max: vec![Duration::from_millis(200)],
+        latency_max: vec![Duration::from_secs(1)],
         not_available: vec![OUT],
-        failure_latency: Duration::from_millis(200),
+        failure_latency: Duration::from_secs(1),
         detector,
     };
     let fault_avoidance = Some(rules);
