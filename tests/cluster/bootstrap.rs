@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use signpost_testkit::wait::{throughout, until};
+use signpost_testkit::wait::{throughout, until, until_true};
 
 use crate::support::brokers::register;
 use crate::support::cluster::{Cluster, Settings};
@@ -44,7 +44,8 @@ async fn any_start_order_makes_one_cluster() {
             uuids.insert(status.cluster.expect("bootstrapped"));
         }
         assert_eq!(uuids.len(), 1, "{order:?}: {uuids:?}");
-        let logs = cluster.ids().into_iter().map(|id| cluster.log(id)).collect::<String>();
-        assert_eq!(logs.matches("bootstrapped the cluster").count(), 1, "{order:?}");
+        let logs = || cluster.ids().into_iter().map(|id| cluster.log(id)).collect::<String>();
+        until_true("it is logged", || logs().contains("bootstrapped the cluster")).await;
+        assert_eq!(logs().matches("bootstrapped the cluster").count(), 1, "{order:?}");
     }
 }

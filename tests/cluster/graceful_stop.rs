@@ -23,11 +23,8 @@ const WAIT_MAX: Duration = Duration::from_secs(3);
 
 #[tokio::test]
 async fn a_graceful_stop_of_the_leader_costs_no_election() {
-    let settings = Settings::default()
-        .option("election-timeout", ELECTION)
-        // openraft's words when a peer's call arrives while it is being stopped.
-        .allow("ERROR openraft::raft::raft_inner");
-    let cluster = Cluster::start_alone(settings).await;
+    let cluster =
+        Cluster::start_alone(Settings::default().option("election-timeout", ELECTION)).await;
     let mut longest_waits = Vec::new();
     for round in 1..=ROUNDS_MAX {
         let (leader, term) = cluster.leader().await;

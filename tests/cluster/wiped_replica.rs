@@ -4,7 +4,8 @@
 use std::fs;
 use std::time::Duration;
 
-use signpost_testkit::wait::{throughout, until, until_true};
+use signpost_client::types::ClusterStatus;
+use signpost_testkit::wait::{throughout, until, until_seen, until_true};
 
 use crate::support::brokers::register;
 use crate::support::cluster::{Cluster, Settings};
@@ -84,9 +85,10 @@ async fn a_lost_replica_is_replaced_and_a_removed_one_says_so() {
     cluster.command(leader, "promote 4").await.unwrap();
     cluster.ready(4).await;
     let route = cluster.same_everywhere("/v1/routes/topic", |_| true).await.ok();
-    let members = cluster.status(4).await.expect("a status").members;
-    let voters: Vec<u64> = members.iter().filter(|m| m.role == "voter").map(|m| m.id).collect();
-    assert_eq!(voters, cluster.others(lost));
+    let voters = |of: &ClusterStatus| {
+        of.members.iter().filter(|m| m.role == "voter").map(|m| m.id).eq(cluster.others(lost))
+    };
+    until_seen("the new replica knows the voters", || cluster.status(4), voters).await;
     let told = || cluster.log(leader).matches("members of the cluster have changed").count();
     until_true("the log tells of the removal, the addition and the promotion", || told() >= 3)
         .await;

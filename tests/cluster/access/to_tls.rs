@@ -21,8 +21,7 @@ const PORTS: [&str; 3] = ["peer-tls", "http-tls", "remoting-tls"];
 
 #[tokio::test]
 async fn a_cluster_goes_from_plain_text_to_tls_alone_replica_by_replica() {
-    // openraft's words when a peer's call arrives while it is being stopped.
-    let settings = Settings::default().allow("ERROR openraft::raft::raft_inner");
+    let settings = Settings::default();
     let (certificates, cluster) = tokio::join!(Certificates::create(), Cluster::start(settings));
     let dir = certificates.issue("client reader").await;
 
