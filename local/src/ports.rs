@@ -36,7 +36,7 @@ impl Ports {
         loop {
             for port in &mut self.free {
                 let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
-                // The probe must not listen: a child that another thread is starting would keep the port for a moment.
+                // The probe does not listen: a child process inherits it until its exec, and would block the port.
                 let probe = tokio::net::TcpSocket::new_v4()?;
                 probe.set_reuseaddr(true)?;
                 if probe.bind(address).is_ok() {

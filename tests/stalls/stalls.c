@@ -21,9 +21,9 @@
 
 // Lines that follow each other within this time are delayed once, so that the log does not fall ever further behind.
 #define BURST_MS 20
-// A thread is preempted for a tenth of its time at most, so that tests under load still end. It may use up the share of
-// this many preemptions in advance.
+// A thread pauses for at most a tenth of its time, so that tests under load still end.
 #define TIME_PER_PREEMPTION 10
+// This many pauses may come in a row before that limit applies.
 #define PREEMPTIONS_IN_ADVANCE 10
 
 // The C library's function of this name. It is looked up at first use, because other libraries start before this one.

@@ -76,11 +76,11 @@ impl Process {
         said.unwrap_or_else(|error| panic!("{error}"));
     }
 
-    /// Asserts that its log has no warning, error or panic, except those of a busy machine or with an `allowed` fragment.
+    /// Asserts that its log has no warning, error or panic, except about retries, open files, or what is `allowed`.
     #[track_caller]
     pub(crate) fn assert_clean_log(&self, allowed: &[&str]) {
-        let of_the_machine = ["name cluster: will try again", "the system allows this process"];
-        let allowed = [allowed, &of_the_machine].concat();
+        let harmless = ["name cluster: will try again", "the system allows this process"];
+        let allowed = [allowed, &harmless].concat();
         assert_eq!(super::logs::unexpected(&self.log(), &allowed), [""; 0], "{}", self.name());
     }
 }

@@ -67,7 +67,7 @@ async fn a_follower_reads_and_pings_although_its_calls_have_reached_the_limit_of
     let follower = &nodes[0].replica;
     let mut calls = FuturesUnordered::new();
     let refusal = loop {
-        // More calls are made only when none has ended, or the leader's refusal would queue behind all of them.
+        // Finished calls are read before new ones are made, or the leader's refusal would wait behind the new ones.
         match timeout(Duration::from_millis(10), calls.next()).await.ok().flatten() {
             None => calls.extend((0..256).map(|_| follower.call(lead.id(), Vec::new(), soon()))),
             Some(Err(CallError::NotSent(why))) if why.contains("too many calls wait") => {}

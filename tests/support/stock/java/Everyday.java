@@ -186,7 +186,7 @@ public final class Everyday {
     /** An ordered consumer gives a message up; the next one comes all the same. */
     private String poisonInOrder() throws Exception {
         String topic = prefix + "-ordered";
-        // A send with a queue selector is not retried, so this topic has one queue instead.
+        // The topic has one queue, which keeps the order. A queue selector would too, but its sends are not retried.
         DefaultMQProducer sender = new DefaultMQProducer(prefix + "-ordered-producers");
         sender.setDefaultTopicQueueNums(1);
         start(sender);
