@@ -74,8 +74,7 @@ mod tests {
         stop_holder(&path, Duration::ZERO).await.expect("there is none");
         let taken = take(&path).expect("free");
         assert_eq!(holder(&path).expect("read"), Some(rustix::process::getpid()));
-        let said = take(&path).expect_err("taken").to_string();
-        assert!(said.contains("still running"), "{said}");
+        signpost_testkit::assert_contains(&take(&path).expect_err("taken"), &["still running"]);
         drop(taken);
         assert_eq!(holder(&path).expect("read"), None, "its id may be another process's by now");
         take(&path).expect("free again");

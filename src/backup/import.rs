@@ -199,8 +199,7 @@ mod tests {
             (r#"{"format":2}"#, "format 2"),
             ("{}", "missing field `format`"),
         ] {
-            let error = parse(text).expect_err(text);
-            assert!(error.contains(said), "{error}");
+            signpost_testkit::assert_contains(&parse(text).expect_err(text), &[said]);
         }
     }
 }

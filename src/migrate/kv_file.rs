@@ -154,8 +154,7 @@ mod tests {
             (one("N", "k", &format!("{value}v")), "64 KiB"),
             (one(PENDING_TOPICS, "k", "v"), "Signpost's own"),
         ] {
-            let said = check(&config).expect_err(cause);
-            assert!(said.contains(cause), "{said}");
+            signpost_testkit::assert_contains(&check(&config).expect_err(cause), &[cause]);
         }
     }
 

@@ -205,8 +205,7 @@ mod tests {
             ("--join", "http-advertise"),
             ("--peers 2=0.0.0.0:1", "http-advertise"),
         ] {
-            let said = check(&options(more)).expect_err(more);
-            assert!(said.contains(named), "{said}");
+            signpost_testkit::assert_contains(&check(&options(more)).expect_err(more), &[named]);
         }
         for (option, value) in [
             ("remoting-tls", "both"),
