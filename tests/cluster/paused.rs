@@ -84,8 +84,7 @@ async fn kept_and_silent(cluster: &Cluster) -> LeaseKeeper {
 /// Every replica that can answer routes the broker that renews.
 async fn is_routed(cluster: &Cluster, keeper: &LeaseKeeper) {
     for id in cluster.up() {
-        let path = "/v1/routes/topic?consistency=local";
-        let answered = cluster.get(id, path).await;
+        let answered = cluster.get(id, "/v1/routes/topic?consistency=local").await;
         let routed = answered.status == 200 && answered.text().contains("kept.test");
         assert!(routed, "at replica {id}: {answered:?}; {:?}", *keeper.status().borrow());
     }

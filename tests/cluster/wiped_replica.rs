@@ -4,6 +4,7 @@
 use std::fs;
 use std::time::Duration;
 
+use itertools::Itertools as _;
 use signpost_client::types::ClusterStatus;
 use signpost_testkit::wait::{throughout, until, until_seen, until_true};
 
@@ -52,14 +53,12 @@ async fn a_wiped_replica_cannot_vote_away_what_was_acknowledged() {
 #[tokio::test]
 async fn a_new_host_with_a_number_that_is_taken_is_told_that_its_owner_lives() {
     let mut cluster = Cluster::start(Settings::default()).await;
-    let peers: Vec<String> =
-        cluster.ids().into_iter().map(|id| format!("{id}={}", cluster.peer(id))).collect();
+    let peers = cluster.ids().into_iter().map(|id| format!("{id}={}", cluster.peer(id))).join(",");
     let [http, peer, remoting] = [(); 3].map(|()| cluster.port());
     let line = format!(
-        "namesrv --join --node-id 2 --cluster-id test --data-dir {} --peers {} --http-addr {http} \
+        "namesrv --join --node-id 2 --cluster-id test --data-dir {} --peers {peers} --http-addr {http} \
          --peer-addr {peer} --remoting-addr {remoting}",
-        cluster.path("new-host").display(),
-        peers.join(",")
+        cluster.path("new-host").display()
     );
     let refused = signpost(&line, &[]).await;
     assert_eq!(refused.code, CANNOT_GO_ON, "{refused:?}");

@@ -16,8 +16,7 @@ async fn uuid(cluster: &Cluster, id: u64) -> String {
 
 #[tokio::test]
 async fn three_voters_are_back_within_a_minute_and_a_former_member_stays_out() {
-    let settings = busy(Settings::default()).allow_refusals();
-    let cluster = Cluster::start(settings).await;
+    let cluster = Cluster::start(busy(Settings::default()).allow_refusals()).await;
     let former = uuid(&cluster, 1).await;
     let (leader, [left, other]) = cluster.roles().await;
     // So the disk that is left has acknowledged every write. It may not know that the last one is committed.
