@@ -120,13 +120,11 @@ pub(crate) async fn run(options: &ClusterArgs, format: Format) -> Result<u8, Fai
         }
         ClusterAction::Alarms => {
             let alarms = target.client()?.alarms().await?.value;
-            output::answer(format, &alarms, || {
-                let mut table = Table::new(["ALARM", "AGE_MS", "DETAIL"]);
-                for alarm in &alarms.alarms {
-                    table.row([&alarm.kind, &cell(alarm.age_ms), &alarm.detail]);
-                }
-                table.to_string()
-            })?;
+            let mut table = Table::new(["ALARM", "AGE_MS", "DETAIL"]);
+            for alarm in &alarms.alarms {
+                table.row([&alarm.kind, &cell(alarm.age_ms), &alarm.detail]);
+            }
+            output::answer(format, &alarms, || table.to_string())?;
         }
         ClusterAction::Release { kind } => {
             let answer = target.admin_client()?.release_alarm(kind).await?.value;
