@@ -14,22 +14,20 @@ pub(crate) struct MemberAddresses(Mutex<BTreeMap<NodeId, MemberAddress>>);
 
 struct MemberAddress {
     in_membership: String,
-    /// Set when the member answers at another address than the membership says.
-    found: Option<String>,
+    /// This is the same address, unless the member was found at another one.
+    dialled: String,
 }
 
 impl MemberAddresses {
     /// The address of a member, or `None` if no member with this number is known here.
     pub(crate) fn get(&self, id: NodeId) -> Option<String> {
-        let addresses = self.0.lock();
-        let address = addresses.get(&id)?;
-        Some(address.found.as_ref().unwrap_or(&address.in_membership).clone())
+        self.0.lock().get(&id).map(|address| address.dialled.clone())
     }
 
     /// Notes that a member answers at this address.
     pub(crate) fn set_found(&self, id: NodeId, found: &str) {
         if let Some(address) = self.0.lock().get_mut(&id) {
-            address.found = (found != address.in_membership).then(|| found.to_owned());
+            found.clone_into(&mut address.dialled);
         }
     }
 
@@ -40,7 +38,7 @@ impl MemberAddresses {
         let mut former = std::mem::take(&mut *addresses);
         let updated = members.map(|(id, Peer { peer, .. })| {
             let unchanged = former.remove(id).filter(|address| address.in_membership == *peer);
-            let new = || MemberAddress { in_membership: peer.clone(), found: None };
+            let new = || MemberAddress { in_membership: peer.clone(), dialled: peer.clone() };
             (*id, unchanged.unwrap_or_else(new))
         });
         *addresses = updated.collect();
