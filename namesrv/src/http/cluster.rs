@@ -13,7 +13,7 @@ use super::problem::HttpResult;
 use super::request::{ApiRequest, CallerRequest};
 use crate::answers::{Alarm, UpgradeFinished};
 use crate::backup::{Backup, Origin, Source};
-use crate::log::{Member, MemberRole, Status};
+use crate::log::{Member, Status};
 use crate::machine::View;
 use crate::reads::Consistency;
 
@@ -42,11 +42,7 @@ pub(super) fn cluster_status(status: Status, view: &View) -> types::ClusterStatu
 }
 
 fn member(Member { id, role, peer, http, remoting, disk_id }: Member) -> types::Member {
-    let role = match role {
-        MemberRole::Voter => "voter",
-        MemberRole::Learner => "learner",
-    };
-    types::Member { id, role: role.to_owned(), peer, http, remoting, disk_id: disk_id.to_string() }
+    types::Member { id, role: role.to_string(), peer, http, remoting, disk_id: disk_id.to_string() }
 }
 
 /// `POST /v1/cluster/members`: adds a learner.
