@@ -90,13 +90,11 @@ impl Frames {
     pub(crate) async fn next(&mut self) -> io::Result<Option<(CallId, Bytes)>> {
         let Some(frame) = self.framed.next().await else { return Ok(None) };
         let mut frame = frame?.freeze();
-        if frame.len() < 8 {
-            return Err(invalid_data("a frame is shorter than its number"));
-        }
         if frame.len() >= LARGE_BYTES {
             renew(self.framed.read_buffer_mut());
         }
-        let id = frame.get_u64();
+        let id =
+            frame.try_get_u64().map_err(|_| invalid_data("a frame is shorter than its number"))?;
         Ok(Some((id, frame)))
     }
 
