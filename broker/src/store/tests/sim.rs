@@ -1,7 +1,7 @@
 //! A disk in memory that loses, keeps or tears what was not synced, fills up, and fails.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
+use std::io::{self, Read as _};
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
@@ -132,10 +132,8 @@ impl Inode {
 impl SimState {
     fn step(&mut self) -> io::Result<()> {
         self.operations += 1;
-        match &mut self.operations_left {
-            Some(0) => return Err(io::Error::other("the power is off")),
-            Some(left) => *left -= 1,
-            None => {}
+        if let Some(left) = &mut self.operations_left {
+            *left = left.checked_sub(1).ok_or_else(|| io::Error::other("the power is off"))?;
         }
         Ok(())
     }
@@ -235,10 +233,7 @@ impl FileExt for SimFile {
         if position < bad.end && position + buffer.len() as u64 > bad.start {
             return Err(rustix::io::Errno::IO.into());
         }
-        let rest = cached.get(position as usize..).unwrap_or_default();
-        let bytes = rest.len().min(buffer.len());
-        buffer[..bytes].copy_from_slice(&rest[..bytes]);
-        Ok(bytes)
+        cached.get(position as usize..).unwrap_or_default().read(buffer)
     }
 
     fn write_at(&self, bytes: &[u8], position: u64) -> io::Result<usize> {
