@@ -202,11 +202,10 @@ impl Dial for FakeCluster {
         Box::pin(async move {
             let number = authority.strip_prefix('r').and_then(|rest| rest.strip_suffix(":1"));
             let replica: usize = number.and_then(|n| n.parse().ok()).expect("a fake's name");
-            let known = self.state().replicas.get(replica).map(|replica| replica.mode);
-            if known.is_none_or(|mode| mode == Mode::Dead) {
-                return Err(io::ErrorKind::ConnectionRefused.into());
+            match self.state().replicas.get_mut(replica) {
+                Some(known) if known.mode != Mode::Dead => known.connections_accepted += 1,
+                _ => return Err(io::ErrorKind::ConnectionRefused.into()),
             }
-            self.state().replicas[replica].connections_accepted += 1;
             let (ours, theirs) = tokio::io::duplex(1 << 16);
             tokio::spawn(self.clone().serve(replica, Box::new(theirs)));
             Ok(Box::new(ours) as BoxedStream)
