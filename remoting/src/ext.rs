@@ -63,11 +63,10 @@ impl ExtFields {
         let key = |part: &Entry| &text.as_bytes()[part.key.range()];
         // Names differ within their first bytes, so a loop is faster than a call of `memcmp`.
         if !parts.is_sorted_by(|one, next| key(one).iter().lt(key(next))) {
-            parts.sort_by_key(key);
             // If a name occurs twice, the last value counts. The sort is stable.
             parts.reverse();
+            parts.sort_by_key(key);
             parts.dedup_by(|one, kept| key(one) == key(kept));
-            parts.reverse();
         }
         self.text.clear();
         self.text.push_str(text);

@@ -1,6 +1,7 @@
 //! [`Table`]: a map that takes little memory.
 
 use std::borrow::Borrow;
+use std::cmp::Reverse;
 use std::fmt;
 use std::ops::Index;
 
@@ -24,13 +25,7 @@ impl<K: Ord, V> Table<K, V> {
     pub(super) fn of_listed(mut entries: Vec<(K, V)>) -> Self {
         if !entries.is_sorted_by(|(before, _), (after, _)| before < after) {
             sort(&mut entries);
-            entries.dedup_by(|later, earlier| {
-                let same = later.0 == earlier.0;
-                if same {
-                    std::mem::swap(later, earlier);
-                }
-                same
-            });
+            entries.dedup_by(|(key, _), (kept, _)| key == kept);
         }
         Self(entries)
     }
@@ -114,12 +109,12 @@ impl<K, V> Table<K, V> {
     }
 }
 
-/// Sorts in place, without changing the order of equal keys. The stable sort of `std` would need a buffer of the
+/// Sorts in place, so that the last of equal keys comes first. The stable sort of `std` would need a buffer of the
 /// same size.
 fn sort<K: Ord, V>(entries: &mut [(K, V)]) {
     let count = u32::try_from(entries.len()).expect("lists are bounded far below");
     let mut order: Vec<u32> = (0..count).collect();
-    order.sort_unstable_by_key(|at| (&entries[*at as usize].0, *at));
+    order.sort_unstable_by_key(|at| (&entries[*at as usize].0, Reverse(*at)));
     for to in 0..entries.len() {
         let mut from = order[to] as usize;
         // Entries before `to` have been moved from their original positions.
