@@ -15,7 +15,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 use futures_util::future::{self, BoxFuture, FutureExt as _, Join};
 use futures_util::stream::{FuturesUnordered, Stream};
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 use tokio_util::codec::Decoder;
@@ -101,9 +101,7 @@ pub(crate) async fn run<Io: AsyncRead + AsyncWrite + Unpin>(
 /// reset, and many programs do not show an answer that came just before a reset.
 async fn close_gently(io: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> std::io::Result<()> {
     io.shutdown().await?;
-    let mut unread = [0; 1024];
-    while io.read(&mut unread).await? > 0 {}
-    Ok(())
+    tokio::io::copy(io, &mut tokio::io::sink()).await.map(drop)
 }
 
 /// Tells the handler that the connection has ended, also if its task was dropped or the handler panicked.
