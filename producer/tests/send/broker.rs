@@ -33,7 +33,7 @@ pub(crate) enum Mode {
 pub(crate) struct Broker {
     pub(crate) address: String,
     state: Arc<State>,
-    shutdown: Option<DropGuard>,
+    _port: DropGuard,
 }
 
 #[derive(Default)]
@@ -56,7 +56,7 @@ impl Broker {
         let state = Arc::new(State::default());
         let shared = Arc::clone(&state);
         let (address, port) = answer_with(move |from, request| shared.answer(from, &request)).await;
-        Self { address, state, shutdown: Some(port) }
+        Self { address, state, _port: port }
     }
 
     pub(crate) fn set(&self, mode: Mode) {
@@ -74,14 +74,6 @@ impl Broker {
 
     pub(crate) fn requests(&self, code: i32) -> Vec<RemotingCommand> {
         self.state.requests.lock().iter().filter(|request| request.code == code).cloned().collect()
-    }
-
-    /// Closes the port and all connections.
-    pub(crate) async fn stop(&mut self) {
-        self.shutdown = None;
-        while tokio::net::TcpStream::connect(&self.address).await.is_ok() {
-            tokio::task::yield_now().await;
-        }
     }
 }
 

@@ -71,8 +71,9 @@ async fn an_ordered_message_that_is_stored_less_safely_is_not_stored_again() {
 
 #[tokio::test]
 async fn a_one_way_send_is_tried_once() {
-    let mut stage = stage(1, config()).await;
-    stage.brokers[0].stop().await;
+    let mut config = config();
+    config.brokers.dial = Arc::new(|_| Box::pin(async { Err(std::io::Error::other("refused")) }));
+    let stage = stage(1, config).await;
     let error = stage.producer.send_oneway(&message("x")).await.unwrap_err();
     assert!(error.is_definite() && error.attempts().len() == 1, "{error:?}");
 }
