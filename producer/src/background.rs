@@ -39,18 +39,17 @@ impl Brokers {
             producer_data_set: vec![ProducerData { group_name: group.clone() }],
         };
         let beat = RemotingCommand::request(request::HEART_BEAT).with_body(heartbeat.to_json());
-        // The addresses of the brokers that have had a heartbeat.
+        // The addresses of the brokers that have had a heartbeat in this interval.
         let mut known = BTreeSet::new();
         let beating = async {
             let mut due_at = Instant::now() + interval;
             loop {
                 let masters = masters(&self.routes.borrow_and_update());
-                let due = if Instant::now() >= due_at {
+                if Instant::now() >= due_at {
                     due_at = Instant::now() + interval;
-                    masters.clone()
-                } else {
-                    masters.difference(&known).cloned().collect()
-                };
+                    known.clear();
+                }
+                let due = masters.difference(&known).cloned().collect();
                 // Brokers that have left all routes get no more requests, not even the one that unregisters.
                 known = masters;
                 self.send_to(&due, &beat, HEARTBEAT_TIMEOUT).await;
