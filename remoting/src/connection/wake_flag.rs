@@ -126,15 +126,13 @@ mod tests {
             }
             Poll::Pending
         }));
-        for _ in 0..2 {
-            let sender = sender.clone();
+        for sender in [sender.clone(), sender] {
             tokio::spawn(async move {
                 for _ in 0..EACH {
                     sender.send(()).await.expect("it receives until the last sender is gone");
                 }
             });
         }
-        drop(sender);
         let received = timeout(Duration::from_secs(30), receiving).await;
         assert_eq!(received.expect("a wake was lost").expect("no panic"), 2 * EACH);
     }
