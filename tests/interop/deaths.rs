@@ -60,7 +60,7 @@ async fn dead_brokers_leave_and_live_ones_stay() {
     // Meanwhile followers end and return, and a replica is out of a live broker's reach.
     wire.cut();
     followers_come_and_go(&cluster).await;
-    let left = TTL + 2 * SCAN_INTERVAL + COMMIT_MAX - at.elapsed();
+    let left = (TTL + 2 * SCAN_INTERVAL + COMMIT_MAX).saturating_sub(at.elapsed());
     shown(&servers, "frozen", &Brokers::new(), left).await;
     let lasted = at.elapsed();
     // It had registered within the last ten seconds before.
