@@ -262,7 +262,10 @@ impl RouteTables {
         if let Some(row) = self.topics.remove(topic) {
             self.remove_share(topic_share(topic, &row));
         }
-        self.deletions.add(topic.clone(), index, ());
+        // If this command alone has filled the list, the floor is its index, and stands for its further deletions.
+        if self.deletions.floor < index {
+            self.deletions.add(topic.clone(), index, ());
+        }
         self.note_topic(topic.clone());
     }
 
