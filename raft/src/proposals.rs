@@ -3,10 +3,12 @@
 //! While one batch is being committed, later commands wait and form the next. This adds little latency, because a
 //! follower gets only one append at a time anyway. In return, the leader syncs, replicates and publishes once per batch.
 //!
-//! A command that takes long to apply ends its batch, and the next batch waits until it is applied. This keeps reads
+//! A command that takes long to apply is a batch of its own, and the next batch waits until it is applied. This keeps reads
 //! fast. While the long command is the last committed one, the machine can show its result to readers early. If later
 //! commands were committed, every linearizable read would have to wait until they were applied too. The later commands
 //! lose little by waiting, because they cannot be applied before the long one anyway.
+//!
+//! Short commands overtake long ones that still wait. So concurrent commands enter the log in no fixed order.
 
 pub(crate) mod queue;
 
@@ -40,7 +42,7 @@ pub(crate) const BATCH_MAX: usize = 256;
 /// The longest time that a batch waits for the previous one. It limits the delay from a slow network.
 const HOLD_MAX: Duration = Duration::from_millis(2);
 
-/// Replaces [`HOLD_MAX`] if the previous batch ends with a command that takes long to apply.
+/// Replaces [`HOLD_MAX`] before and after a command that takes long to apply.
 const LONG_HOLD_MAX: Duration = Duration::from_secs(5);
 
 type Proposed<O> = Result<Applied<O>, ProposeError>;
@@ -170,8 +172,10 @@ pub(crate) async fn write_batches(core: Arc<Core>, mut waiting: mpsc::Receiver<P
         if batch.is_empty() {
             continue;
         }
-        let long = batch.iter().position(|proposal| proposal.takes_long);
-        let proposals = batch.drain(..long.map_or(batch.len(), |at| at + 1));
+        batch.sort_by_key(|proposal| proposal.takes_long);
+        let short = batch.partition_point(|proposal| !proposal.takes_long);
+        let is_long = short == 0;
+        let proposals = batch.drain(..if is_long { 1 } else { short });
         let (commands, answers): (Vec<_>, Vec<_>) =
             proposals.map(|proposal| ((proposal.command, proposal.term), proposal.answer)).unzip();
         let Some(mut results) = write_batch(&core, commands).await else { return };
@@ -182,9 +186,10 @@ pub(crate) async fn write_batches(core: Arc<Core>, mut waiting: mpsc::Receiver<P
                 answer.send(written).ok();
             }
         });
-        let is_answered = match long {
-            None => timeout(HOLD_MAX, &mut answering).await.is_ok(),
-            Some(_) => tokio::select! {
+        // If a long command is next, it waits too. Otherwise the short ones might be published only together with it.
+        let is_answered = match is_long || !batch.is_empty() {
+            false => timeout(HOLD_MAX, &mut answering).await.is_ok(),
+            true => tokio::select! {
                 biased;
                 answered = timeout(LONG_HOLD_MAX, &mut answering) => answered.is_ok(),
                 () = leadership_ends(&core) => false,
@@ -192,6 +197,10 @@ pub(crate) async fn write_batches(core: Arc<Core>, mut waiting: mpsc::Receiver<P
         };
         if !is_answered {
             core.spawn(answering);
+        }
+        // Newer commands join only after a long one, so that a stream of short ones cannot starve the long ones.
+        if is_long {
+            batch.extend((batch.len()..BATCH_MAX).map_while(|_| waiting.try_recv().ok()));
         }
     }
 }

@@ -63,7 +63,7 @@ async fn a_read_at_the_leader_outlasts_a_round_that_fails_beside_a_large_entry()
 }
 
 #[tokio::test]
-async fn nothing_is_appended_behind_a_long_command_until_it_is_applied() {
+async fn a_short_command_waits_for_the_long_one_in_the_log_and_overtakes_the_next() {
     let (cluster, nodes) = Cluster::of([1, 2, 3]).simulated().await;
     let lead = leader(&nodes).await;
     let latency = Duration::from_millis(100);
@@ -76,9 +76,13 @@ async fn nothing_is_appended_behind_a_long_command_until_it_is_applied() {
         is_applied
     });
     let first = lead.replica.propose(LONG.into(), Some(lead.replica.status().term), soon());
-    let second = lead.propose("later");
-    let (first, second, ()) = tokio::join!(biased; first, second, watching);
-    assert_eq!((first.map(|one| one.index), second.map(|one| one.index)), (Ok(long), Ok(long + 1)));
+    let short = async {
+        until("it is appended", || lead.replica.log_counters().last_index >= long).await;
+        lead.propose("short").await
+    };
+    let (first, next, short, ()) = tokio::join!(biased; first, lead.propose(LONG), short, watching);
+    let indexes = [first, short, next].map(|one| one.expect("applied").index);
+    assert_eq!(indexes, [long, long + 1, long + 2]);
 }
 
 #[tokio::test]
