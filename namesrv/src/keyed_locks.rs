@@ -32,6 +32,11 @@ impl<K: Ord + Clone> KeyedLocks<K> {
         Self { by_key: Mutex::default(), places: ConcurrencyLimit::new(places, what) }
     }
 
+    /// Whether somebody holds this key's lock or waits for it.
+    pub(crate) fn is_in_use(&self, key: &K) -> bool {
+        self.by_key.lock().contains_key(key)
+    }
+
     /// Waits until nobody else works on this key.
     pub(crate) async fn lock<'a>(
         &'a self,

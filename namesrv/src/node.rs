@@ -61,7 +61,11 @@ impl Assembly {
         let background = BackgroundTasks::default();
         let stop = background.stop.clone();
         let alarms = Arc::new(Alarms::default());
-        let rounds = Arc::new(ReadRounds::new(Arc::clone(&log), limits.reads_waiting));
+        let rounds = Arc::new(ReadRounds::new(
+            Arc::clone(&log),
+            Arc::clone(&published),
+            limits.reads_waiting,
+        ));
         let proposals =
             Proposer::new(Arc::clone(&log), Arc::clone(&published), limits.proposals_in_flight);
         let access = AccessControl::new(Arc::clone(&published), Arc::clone(&alarms), secrets_key);

@@ -36,6 +36,7 @@ use crate::log::{
 use crate::machine::RouteMachine;
 use crate::node::Assembly;
 use crate::routes::command::{RouteCommand, RouteOutcome};
+use crate::routes::pace::at_once;
 use crate::service::NameService;
 
 /// What the log does with read-index rounds.
@@ -45,6 +46,8 @@ pub enum Rounds {
     Delay(Duration),
     /// Rounds wait until this changes.
     Hold,
+    /// Like `Hold`, except for callers that accept early tables.
+    OnlyEarly,
     Fail(ReadError),
 }
 
@@ -163,6 +166,14 @@ impl FakeLog {
         Applied { index, outcome }
     }
 
+    /// Begins a command with many topics. Only early tables show it until the next entry, and proposals are held.
+    pub fn begin_applying(&self, command: RouteCommand) {
+        let state = &mut *self.state.lock();
+        state.last_index += 1;
+        at_once(state.machine.apply_in_steps(state.last_index, command));
+        (state.rounds, state.proposals) = (Rounds::OnlyEarly, Proposals::Hold);
+    }
+
     /// Replaces the tables with those of another replica.
     pub fn install_snapshot_of(&self, other: &Self) {
         let (mut state, other) = (self.state.lock(), other.state.lock());
@@ -253,7 +264,7 @@ impl FakeLog {
         self.state.lock().machine.digest()
     }
 
-    async fn confirm(&self, deadline: Instant) -> Result<Round, ReadError> {
+    async fn confirm(&self, deadline: Instant, is_early: bool) -> Result<Round, ReadError> {
         let started = Instant::now();
         if self.status.borrow().removed {
             return Err(ReadError::Removed);
@@ -269,7 +280,8 @@ impl FakeLog {
                     timeout_at(deadline, sleep(delay)).await.map_err(|_| ReadError::NoQuorum)?;
                     break;
                 }
-                Rounds::Hold => {
+                Rounds::OnlyEarly if is_early => break,
+                Rounds::Hold | Rounds::OnlyEarly => {
                     timeout_at(deadline, changed).await.map_err(|_| ReadError::NoQuorum)?
                 }
             }
@@ -337,9 +349,9 @@ impl Log for FakeLog {
     fn read_index<'a>(
         &'a self,
         deadline: Instant,
-        _: Option<&watch::Sender<Index>>,
+        early: Option<&watch::Sender<Index>>,
     ) -> RoundFuture<'a> {
-        Box::pin(self.confirm(deadline))
+        Box::pin(self.confirm(deadline, early.is_some()))
     }
 
     fn status(&self) -> Status {

@@ -16,7 +16,7 @@ use super::{Lessor, LessorState};
 use crate::access::ACCESS_VERSION;
 use crate::alarms::MASS_EXPIRY;
 use crate::log::{ProposeError, Role, Round};
-use crate::machine::wall_clock_ms;
+use crate::machine::{View, wall_clock_ms};
 use crate::routes::command::{BrokerKey, Expire, ExpiryCause, RouteCommand, RouteOutcome};
 
 /// The longest pause between two scans. A silent broker must be removed within ttl + 2 s (docs/GUARANTEES.md, claim 8).
@@ -30,22 +30,23 @@ pub(super) const PROPOSALS_AT_ONCE: usize = 256;
 impl Lessor {
     /// Scans the leases regularly. By default the first scan is 5 s after the start, as in RocketMQ
     /// (`RouteInfoManager.scanNotActiveBroker`). Later pauses are at most 1/8 of the shortest ttl.
-    pub(crate) async fn run_scanner(self: Arc<Self>) {
+    /// `is_registering` says whether a registration or patch of a broker is in progress at this replica.
+    pub(crate) async fn run_scanner(self: Arc<Self>, is_registering: impl Fn(&BrokerKey) -> bool) {
         let mut pause = self.timings.first_scan;
         loop {
             // Missed scans are skipped. Otherwise, after a pause of this process, two scans in
             // quick succession would find a lease overdue twice before its broker could renew it.
             sleep(pause).await;
-            self.scan().await;
+            self.scan(&is_registering).await;
             pause = self.timings.scan_interval.min(SCAN_INTERVAL_MAX).min(self.ttl_min() / 8);
         }
     }
 
     /// Looks at the leases after a confirmed round, and ends those that were overdue at the previous scan too.
-    async fn scan(self: &Arc<Self>) {
+    async fn scan(self: &Arc<Self>, is_registering: impl Fn(&BrokerKey) -> bool) {
         let deadline = Instant::now() + SCAN_INTERVAL_MAX.max(self.timings.election_timeout_max);
         let is_leader = self.log.status().role == Role::Leader;
-        let round = if is_leader { self.rounds.confirm(deadline).await.ok() } else { None };
+        let round = if is_leader { self.rounds.confirm_early(deadline).await.ok() } else { None };
         let mut state = self.state.lock();
         let state = &mut *state;
         if !is_leader {
@@ -66,7 +67,14 @@ impl Lessor {
         if state.reconciled_index.replace(view.applied) != Some(view.applied) {
             state.reconcile(&view.tables, now);
         }
-        let overdue = state.leases.overdue(now);
+        // A write counts as a heartbeat, but it waits while a command with many topics is applied. Its broker is exempt
+        // meanwhile. If the write is committed already, the early tables have a new row for that broker.
+        let early = self.published.load_for(&[], round.index);
+        let is_held_up = |key: &BrokerKey| {
+            let row_in = |view: &View| view.tables.registration(key).map(Arc::as_ptr);
+            view.applied < round.index && (is_registering(key) || row_in(&view) != row_in(&early))
+        };
+        let overdue = state.leases.overdue(now, is_held_up);
         self.begin_expiries(state, overdue, &round, ExpiryCause::Silent);
     }
 

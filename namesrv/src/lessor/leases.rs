@@ -208,14 +208,18 @@ impl Leases {
     }
 
     /// Returns the leases that are overdue both now and at the previous scan, with their epochs. A lease that is
-    /// overdue for the first time is only marked as suspected.
-    pub(super) fn overdue(&mut self, now: Instant) -> Vec<(BrokerKey, Index)> {
+    /// overdue for the first time is only marked as suspected. The lease of an exempt broker is not overdue.
+    pub(super) fn overdue(
+        &mut self,
+        now: Instant,
+        is_exempt: impl Fn(&BrokerKey) -> bool,
+    ) -> Vec<(BrokerKey, Index)> {
         let mut overdue = Vec::new();
         for (key, lease) in &mut self.by_key {
             if lease.state != LeaseState::Live {
                 continue;
             }
-            let is_late = lease.deadline < now;
+            let is_late = lease.deadline < now && !is_exempt(key);
             if is_late && lease.suspected {
                 overdue.push((key.clone(), lease.epoch));
             }

@@ -107,7 +107,7 @@ impl Lessor {
     ) -> Result<Renewed, ServiceError> {
         let _permit = self.rounds.heartbeat_limit.acquire()?;
         loop {
-            let round = self.rounds.confirm_early(deadline, &self.published).await?;
+            let round = self.rounds.confirm_early(deadline).await?;
             match self.renew(&round, heartbeat)? {
                 RenewalOutcome::Renewed(renewed) => return Ok(renewed),
                 RenewalOutcome::Expiring(outcome) => wait_for(outcome, deadline).await?,
@@ -130,7 +130,7 @@ impl Lessor {
         renewals: &[StockRenewal],
         deadline: Instant,
     ) -> Result<Vec<StockRenewalAnswer>, ServiceError> {
-        let round = self.rounds.confirm(deadline).await?;
+        let round = self.rounds.confirm_early(deadline).await?;
         renewals.iter().map(|renewal| self.renew_repeat(&round, renewal)).collect()
     }
 
@@ -146,8 +146,8 @@ impl Lessor {
             Err(ServiceError::Unavailable(why)) => return Err(why.into()),
             Ok(_) | Err(_) => return Ok(StockRenewalAnswer::CompareAnew),
         }
-        // The published tables are at least as new as the round, so "unchanged" is true now.
-        let view = self.published.load();
+        // These tables are at least as new as the round, so "unchanged" is true now.
+        let view = self.published.load_for(&[], round.index);
         let live = view.tables.registration(key).filter(|live| live.epoch == *epoch);
         Ok(match live {
             Some(live) if content_digest.is_none_or(|of| of == live.content_digest) => {
@@ -182,9 +182,7 @@ impl Lessor {
     /// # Errors
     /// Fails if the tables refuse the heartbeat, or if another replica leads.
     fn renew(&self, round: &Round, heartbeat: &Heartbeat) -> Result<RenewalOutcome, ServiceError> {
-        if round.leader != self.node_id {
-            return Err(Unavailable::NotLeader { leader: Some(round.leader) }.into());
-        }
+        self.rounds.require_own(round)?;
         let mut state = self.state.lock();
         let now = Instant::now();
         if !self.note_round_locked(&mut state, round, now) {

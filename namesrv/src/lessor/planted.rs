@@ -33,7 +33,7 @@ impl Lessor {
         };
         let arrived = self.published.load();
         if planted(Bug::AcknowledgedWhileExpiring) {
-            let round = self.rounds.confirm_early(deadline, &self.published).await?;
+            let round = self.rounds.confirm_early(deadline).await?;
             if let RenewalOutcome::Expiring(_) = self.renew(&round, heartbeat)? {
                 return acknowledge(&arrived);
             }

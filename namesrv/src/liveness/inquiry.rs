@@ -63,7 +63,7 @@ impl NameService {
     async fn inquire(self: Arc<Self>, brokers: Vec<(BrokerKey, Index)>) {
         // The read-index round starts before any member is asked. Only leases that were last renewed before the round
         // can end, so a broker that renews during the inquiry keeps its lease.
-        let round = self.rounds.confirm(Instant::now() + ROUND_TIMEOUT).await;
+        let round = self.rounds.confirm_early(Instant::now() + ROUND_TIMEOUT).await;
         match round {
             Ok(round) if round.leader == self.config.node_id => {
                 self.liveness.disconnected.lock().set_term(round.term);

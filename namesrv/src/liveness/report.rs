@@ -93,8 +93,11 @@ impl NameService {
         brokers: &[(BrokerKey, Index)],
         deadline: Instant,
     ) -> Result<(), ServiceError> {
-        // After the round these tables hold every epoch that was renewed before the report.
-        let round = self.rounds.confirm_as_leader(deadline).await?;
+        let round = self.rounds.confirm_early(deadline).await?;
+        self.rounds.require_own(&round)?;
+        // The tables must hold every reported epoch. A later command that is still being applied does not matter.
+        let latest = brokers.iter().map(|(_, epoch)| *epoch).max().unwrap_or(0);
+        self.published.wait_for_index(latest.min(round.index)).await;
         let view = self.published.load();
         let now = Instant::now();
         {

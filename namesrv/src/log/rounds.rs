@@ -40,6 +40,7 @@ pub(crate) struct Freshness {
 /// Confirms read-index rounds for one replica, counts them, and remembers the latest.
 pub(crate) struct ReadRounds {
     log: Arc<dyn Log>,
+    published: Arc<PublishedTables>,
     status: watch::Receiver<Status>,
     pub(crate) read_limit: ConcurrencyLimit,
     pub(crate) heartbeat_limit: ConcurrencyLimit,
@@ -54,11 +55,15 @@ pub(crate) struct ReadRounds {
 }
 
 impl ReadRounds {
-    pub(crate) fn new(log: Arc<dyn Log>, waiting_max: usize) -> Self {
-        let status = log.watch();
+    pub(crate) fn new(
+        log: Arc<dyn Log>,
+        published: Arc<PublishedTables>,
+        waiting_max: usize,
+    ) -> Self {
         Self {
+            status: log.watch(),
             log,
-            status,
+            published,
             read_limit: ConcurrencyLimit::new(waiting_max, "reads waiting for a quorum"),
             heartbeat_limit: ConcurrencyLimit::new(waiting_max, "heartbeats waiting for a quorum"),
             origin: Instant::now(),
@@ -80,23 +85,24 @@ impl ReadRounds {
     /// Like [`ReadRounds::confirm`], but fails if the round confirms another replica as the leader.
     pub(crate) async fn confirm_as_leader(&self, deadline: Instant) -> Result<Round, ServiceError> {
         let round = self.confirm(deadline).await?;
+        self.require_own(&round).map(|()| round)
+    }
+
+    /// Fails if the round confirms another replica as the leader.
+    pub(crate) fn require_own(&self, round: &Round) -> Result<(), ServiceError> {
         if round.leader == self.status.borrow().node_id {
-            Ok(round)
+            Ok(())
         } else {
             Err(Unavailable::NotLeader { leader: Some(round.leader) }.into())
         }
     }
 
     /// Like [`ReadRounds::confirm`], but also returns when only the early tables (`routes::early`) have
-    /// reached the round's index. So the caller must read with [`PublishedTables::load_for`].
-    pub(crate) async fn confirm_early(
-        &self,
-        deadline: Instant,
-        published: &PublishedTables,
-    ) -> Result<Round, ServiceError> {
-        let round = self.log.read_index(deadline, Some(&published.early_index)).await;
+    /// reached the round's index. A caller that needs the tables of that index must use [`PublishedTables::load_for`].
+    pub(crate) async fn confirm_early(&self, deadline: Instant) -> Result<Round, ServiceError> {
+        let round = self.log.read_index(deadline, Some(&self.published.early_index)).await;
         let round = self.counted(round)?;
-        if published.applied() >= round.index {
+        if self.published.applied() >= round.index {
             self.remember(&round);
         }
         Ok(round)

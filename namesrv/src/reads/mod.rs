@@ -245,7 +245,7 @@ impl Reads {
         if read.consistency == Consistency::Linearizable {
             let _permit = self.rounds.read_limit.acquire()?;
             index = match topics {
-                Some(_) => self.rounds.confirm_early(read.deadline, &self.published).await?.index,
+                Some(_) => self.rounds.confirm_early(read.deadline).await?.index,
                 None => self.rounds.confirm(read.deadline).await?.index,
             };
         }

@@ -146,7 +146,8 @@ impl RouteTables {
         is_gone: impl Fn(&Name) -> bool + Send + Sync + 'static,
     ) -> EarlyTables {
         let mut tables = self.clone();
-        tables.put_live(registration.clone());
+        // The new digest is not known yet. With the former one, a repeat of the former content would seem unchanged.
+        tables.put_live(Registration { content_digest: 0, ..registration.clone() });
         let perm_mask = tables.queue_permissions(registration);
         let broker = tables.name(&registration.key.name);
         let change = move |tables: &mut Self, topic: &Name| {

@@ -19,7 +19,10 @@ fn leadership(status: &Status) -> (Term, Role, Option<NodeId>) {
 impl NameService {
     pub(crate) fn spawn_tasks(self: &Arc<Self>) {
         self.spawn(Arc::clone(self).run_first_catch_up());
-        self.spawn(Arc::clone(&self.lessor).run_scanner());
+        let this = Arc::clone(self);
+        self.spawn(
+            Arc::clone(&self.lessor).run_scanner(move |key| this.registering.is_in_use(key)),
+        );
         self.spawn(Arc::clone(self).run_rounds());
         self.spawn(Arc::clone(self).run_address_updates());
         self.spawn(Arc::clone(self).run_inquiries());

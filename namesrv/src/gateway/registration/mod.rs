@@ -72,6 +72,12 @@ struct PendingRegistration {
     hash: RegistrationHash,
 }
 
+impl PendingRegistration {
+    fn renewal(&self, registrations: &Registrations) -> Option<StockRenewal> {
+        registrations.renewal_for(self.connection, &self.key, &self.header.broker_addr)
+    }
+}
+
 /// Handles REGISTER_BROKER (103).
 pub(super) fn register(Admitted { shared, connection, caller, request }: Admitted<'_>) -> Handled {
     let limit = shared.service.config.limits.registration_bytes;
@@ -145,9 +151,9 @@ impl Registrations {
         pending: PendingRegistration,
         mut ticket: QueueTicket,
     ) -> RemotingCommand {
-        ticket.wait().await;
-        let deadline = self.deadline();
         let PendingRegistration { connection, caller, key, hash, .. } = &pending;
+        self.renew_if_slow(caller, || pending.renewal(&self), ticket.wait()).await;
+        let deadline = self.deadline();
         // The same bytes as before on this connection are not parsed.
         let repeat = self.requests.lock().broker(*connection, key).and_then(|of| of.repeat(*hash));
         if let Some((epoch, digest)) = repeat {
@@ -164,7 +170,10 @@ impl Registrations {
         // This runs on a task of its own, so that it is finished even if the broker closes the connection, as
         // it does after a one-way registration.
         let task = tokio::spawn(async move {
-            let answer = self.compare(pending, deadline).await;
+            let pending = Arc::new(pending);
+            let compare = self.compare(&pending, deadline);
+            let answer =
+                self.renew_if_slow(&pending.caller, || pending.renewal(&self), compare).await;
             drop(ticket);
             answer
         });
@@ -173,9 +182,12 @@ impl Registrations {
     }
 
     /// Parses a registration and lets the leader compare it.
-    async fn compare(&self, pending: PendingRegistration, deadline: Instant) -> RemotingCommand {
-        let pending = Arc::new(pending);
-        let PendingRegistration { connection, caller, request, header, key, hash } = &*pending;
+    async fn compare(
+        &self,
+        pending: &Arc<PendingRegistration>,
+        deadline: Instant,
+    ) -> RemotingCommand {
+        let PendingRegistration { connection, caller, request, header, key, hash } = &**pending;
         let permit = self.decoder.reserve_memory(request.version, &request.body);
         let permit = match timeout_at(deadline, permit).await {
             Ok(Ok(permit)) => permit,
@@ -187,7 +199,7 @@ impl Registrations {
         let may_succeed_later =
             |error: &_| matches!(error, RegistrationError::Service(why) if is_temporary(why));
         let compared = retry(deadline, may_succeed_later, || async {
-            let read = timeout_at(deadline, self.read(&pending, &permit)).await;
+            let read = timeout_at(deadline, self.read(pending, &permit)).await;
             let register =
                 read.unwrap_or_else(|_| Err(ServiceError::overloaded("registrations").into()))?;
             let former = self.requests.lock().broker(*connection, key).and_then(|of| of.former);

@@ -19,8 +19,8 @@ fn table(brokers: &[&str]) -> (Leases, Instant) {
 
 /// The table as two scans a second apart would find it.
 fn overdue_twice(leases: &mut Leases, now: Instant) -> Vec<(BrokerKey, Index)> {
-    leases.overdue(now);
-    leases.overdue(now + seconds(1))
+    leases.overdue(now, |_| false);
+    leases.overdue(now + seconds(1), |_| false)
 }
 
 #[test]

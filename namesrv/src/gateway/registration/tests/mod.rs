@@ -5,6 +5,7 @@ mod closing;
 mod dialled;
 mod epochs;
 mod load;
+mod many_topics;
 mod presence;
 mod repeats;
 mod scene;
