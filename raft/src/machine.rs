@@ -52,7 +52,7 @@ pub trait Machine: Send + Sync + 'static {
     }
 
     /// Tells the commands that take long. The leader holds later commands back until it has applied such a
-    /// command, for five seconds at most. Short commands overtake long ones that still wait.
+    /// command, for five seconds at most. Short commands may overtake long ones that still wait.
     fn long_commands(&self) -> TakesLong<Self::Command> {
         Arc::new(|_| false)
     }

@@ -8,7 +8,7 @@
 //! commands were committed, every linearizable read would have to wait until they were applied too. The later commands
 //! lose little by waiting, because they cannot be applied before the long one anyway.
 //!
-//! Short commands overtake long ones that still wait. So concurrent commands enter the log in no fixed order.
+//! Short commands may overtake long ones that still wait. So concurrent commands enter the log in no fixed order.
 
 pub(crate) mod queue;
 
@@ -42,7 +42,7 @@ pub(crate) const BATCH_MAX: usize = 256;
 /// The longest time that a batch waits for the previous one. It limits the delay from a slow network.
 const HOLD_MAX: Duration = Duration::from_millis(2);
 
-/// Replaces [`HOLD_MAX`] before and after a command that takes long to apply.
+/// Replaces [`HOLD_MAX`] after a long command, and before one that was already waiting.
 const LONG_HOLD_MAX: Duration = Duration::from_secs(5);
 
 type Proposed<O> = Result<Applied<O>, ProposeError>;
@@ -167,7 +167,8 @@ impl Core {
 pub(crate) async fn write_batches(core: Arc<Core>, mut waiting: mpsc::Receiver<Proposal>) {
     let mut batch = Vec::new();
     while !batch.is_empty() || waiting.recv_many(&mut batch, BATCH_MAX).await > 0 {
-        // A long command is dropped if its proposer has given up. Otherwise repeated ones would pile up here.
+        // A long command is dropped if its proposer has given up. Otherwise repeated ones would pile up here, and one
+        // could enter the log after a command that its proposer has sent since.
         batch.retain(|proposal| !(proposal.takes_long && proposal.answer.is_closed()));
         if batch.is_empty() {
             continue;
@@ -186,7 +187,7 @@ pub(crate) async fn write_batches(core: Arc<Core>, mut waiting: mpsc::Receiver<P
                 answer.send(written).ok();
             }
         });
-        // If a long command is next, it waits too. Otherwise the short ones might be published only together with it.
+        // A long command waits until the short ones before it are applied, so that they are published first.
         let is_answered = match is_long || !batch.is_empty() {
             false => timeout(HOLD_MAX, &mut answering).await.is_ok(),
             true => tokio::select! {
@@ -198,7 +199,7 @@ pub(crate) async fn write_batches(core: Arc<Core>, mut waiting: mpsc::Receiver<P
         if !is_answered {
             core.spawn(answering);
         }
-        // Newer commands join only after a long one, so that a stream of short ones cannot starve the long ones.
+        // Waiting long commands are overtaken only here, so that a stream of short ones cannot starve them.
         if is_long {
             batch.extend((batch.len()..BATCH_MAX).map_while(|_| waiting.try_recv().ok()));
         }

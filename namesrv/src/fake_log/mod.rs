@@ -166,7 +166,7 @@ impl FakeLog {
         Applied { index, outcome }
     }
 
-    /// Begins a command with many topics. Only early tables show it until the next entry, and proposals are held.
+    /// Begins a command with many topics. From now on proposals are held, and only early tables show the command.
     pub fn begin_applying(&self, command: RouteCommand) {
         let state = &mut *self.state.lock();
         state.last_index += 1;

@@ -67,8 +67,8 @@ impl Lessor {
         if state.reconciled_index.replace(view.applied) != Some(view.applied) {
             state.reconcile(&view.tables, now);
         }
-        // A write counts as a heartbeat, but it waits while a command with many topics is applied. Its broker is exempt
-        // meanwhile. If the write is committed already, the early tables have a new row for that broker.
+        // A registration or patch counts as a heartbeat, but it waits while a command with many topics is applied. So its
+        // sender is exempt meanwhile. If it is committed already, the early tables have a new row for the sender.
         let early = self.published.load_for(&[], round.index);
         let is_held_up = |key: &BrokerKey| {
             let row_in = |view: &View| view.tables.registration(key).map(Arc::as_ptr);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use signpost_raft::machine::Index;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::connections::LiveBroker;
 use super::evidence::{ConnectionState, marker_key};
@@ -95,9 +95,12 @@ impl NameService {
     ) -> Result<(), ServiceError> {
         let round = self.rounds.confirm_early(deadline).await?;
         self.rounds.require_own(&round)?;
-        // The tables must hold every reported epoch. A later command that is still being applied does not matter.
+        // The tables must have reached every reported epoch. A later command that is still being applied does not matter.
         let latest = brokers.iter().map(|(_, epoch)| *epoch).max().unwrap_or(0);
-        self.published.wait_for_index(latest.min(round.index)).await;
+        let applied = self.published.wait_for_index(latest.min(round.index));
+        timeout_at(deadline, applied)
+            .await
+            .map_err(|_| ServiceError::unknown("not applied yet"))?;
         let view = self.published.load();
         let now = Instant::now();
         {

@@ -262,7 +262,7 @@ impl RouteTables {
         if let Some(row) = self.topics.remove(topic) {
             self.remove_share(topic_share(topic, &row));
         }
-        // If this command alone has filled the list, the floor is its index, and stands for its further deletions.
+        // Once the floor has reached this index, `absent_modified` returns it for every topic, so no entry is needed.
         if self.deletions.floor < index {
             self.deletions.add(topic.clone(), index, ());
         }

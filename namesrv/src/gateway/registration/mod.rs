@@ -72,12 +72,6 @@ struct PendingRegistration {
     hash: RegistrationHash,
 }
 
-impl PendingRegistration {
-    fn renewal(&self, registrations: &Registrations) -> Option<StockRenewal> {
-        registrations.renewal_for(self.connection, &self.key, &self.header.broker_addr)
-    }
-}
-
 /// Handles REGISTER_BROKER (103).
 pub(super) fn register(Admitted { shared, connection, caller, request }: Admitted<'_>) -> Handled {
     let limit = shared.service.config.limits.registration_bytes;
@@ -90,8 +84,16 @@ pub(super) fn register(Admitted { shared, connection, caller, request }: Admitte
     check_address("brokerAddr", &header.broker_addr)?;
     let ticket = shared.registrations.arrive(connection, &key, &header.broker_addr)?;
     let (connection, hash, is_oneway) = (connection.id(), hash_of(&request), request.is_oneway());
+    // Only this connection's own epoch is renewed. A new process that is refused must not keep its predecessor's lease.
+    let epoch = shared.service.liveness.connections.lock().latest(connection, &key);
+    let renewal = epoch.map(|epoch| StockRenewal { key: key.clone(), epoch, content_digest: None });
+    let renewal = renewal.map(|renewal| caller.renewal(renewal));
     let pending = PendingRegistration { connection, caller, request, header, key, hash };
-    let answer = Arc::clone(&shared.registrations).answer_registration(pending, ticket);
+    let registrations = Arc::clone(&shared.registrations);
+    let answer = async move {
+        let answer = Arc::clone(&registrations).answer_registration(pending, ticket);
+        registrations.renew_if_slow(renewal, answer).await
+    };
     Ok(if is_oneway { unanswered(tokio::spawn(answer)) } else { Reply::later(answer) })
 }
 
@@ -151,9 +153,9 @@ impl Registrations {
         pending: PendingRegistration,
         mut ticket: QueueTicket,
     ) -> RemotingCommand {
-        let PendingRegistration { connection, caller, key, hash, .. } = &pending;
-        self.renew_if_slow(caller, || pending.renewal(&self), ticket.wait()).await;
+        ticket.wait().await;
         let deadline = self.deadline();
+        let PendingRegistration { connection, caller, key, hash, .. } = &pending;
         // The same bytes as before on this connection are not parsed.
         let repeat = self.requests.lock().broker(*connection, key).and_then(|of| of.repeat(*hash));
         if let Some((epoch, digest)) = repeat {
@@ -170,10 +172,7 @@ impl Registrations {
         // This runs on a task of its own, so that it is finished even if the broker closes the connection, as
         // it does after a one-way registration.
         let task = tokio::spawn(async move {
-            let pending = Arc::new(pending);
-            let compare = self.compare(&pending, deadline);
-            let answer =
-                self.renew_if_slow(&pending.caller, || pending.renewal(&self), compare).await;
+            let answer = self.compare(pending, deadline).await;
             drop(ticket);
             answer
         });
@@ -182,12 +181,9 @@ impl Registrations {
     }
 
     /// Parses a registration and lets the leader compare it.
-    async fn compare(
-        &self,
-        pending: &Arc<PendingRegistration>,
-        deadline: Instant,
-    ) -> RemotingCommand {
-        let PendingRegistration { connection, caller, request, header, key, hash } = &**pending;
+    async fn compare(&self, pending: PendingRegistration, deadline: Instant) -> RemotingCommand {
+        let pending = Arc::new(pending);
+        let PendingRegistration { connection, caller, request, header, key, hash } = &*pending;
         let permit = self.decoder.reserve_memory(request.version, &request.body);
         let permit = match timeout_at(deadline, permit).await {
             Ok(Ok(permit)) => permit,
@@ -199,7 +195,7 @@ impl Registrations {
         let may_succeed_later =
             |error: &_| matches!(error, RegistrationError::Service(why) if is_temporary(why));
         let compared = retry(deadline, may_succeed_later, || async {
-            let read = timeout_at(deadline, self.read(pending, &permit)).await;
+            let read = timeout_at(deadline, self.read(&pending, &permit)).await;
             let register =
                 read.unwrap_or_else(|_| Err(ServiceError::overloaded("registrations").into()))?;
             let former = self.requests.lock().broker(*connection, key).and_then(|of| of.former);

@@ -36,7 +36,7 @@ const BATCH_MAX: usize = 4_096;
 const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// After this time, a request that still waits renews its broker's lease separately.
-const SLOW_STEP: Duration = Duration::from_millis(200);
+const SLOW_REQUEST: Duration = Duration::from_millis(200);
 
 type RenewalResult = Result<StockRenewalAnswer, ServiceError>;
 
@@ -127,48 +127,38 @@ impl Registrations {
         address: &str,
     ) -> impl Future<Output = Result<bool, ServiceError>> + use<> {
         let (this, id) = (Arc::clone(self), connection.id());
-        let renewal = self.renewal_for(id, &key, address);
-        let queued = renewal.map(|renewal| (renewal, self.arrive(connection, &key, address)));
+        let view = self.service.reads().view_unchecked();
+        let live = view.tables.registration(&key).filter(|live| *live.address == *address);
+        let latest = self.service.liveness.connections.lock().latest(id, &key);
+        let epoch = latest.max(live.map(|live| live.epoch));
+        let queued = epoch.map(|epoch| (epoch, self.arrive(connection, &key, address)));
         async move {
-            let Some((renewal, ticket)) = queued else { return Ok(false) };
+            let Some((epoch, ticket)) = queued else { return Ok(false) };
             let mut ticket = ticket?;
-            this.renew_if_slow(&caller, || Some(renewal.clone()), ticket.wait()).await;
+            let renewal = StockRenewal { key, epoch, content_digest: None };
+            this.renew_if_slow(Some(caller.renewal(renewal.clone())), ticket.wait()).await;
             let answer = this.renew(id, &caller, renewal, this.deadline()).await?;
             Ok(matches!(answer, StockRenewalAnswer::Unchanged { .. }))
         }
     }
 
-    /// The renewal of the epoch that this connection has renewed last, or of a later one at this address.
-    pub(super) fn renewal_for(
-        &self,
-        connection: u64,
-        key: &BrokerKey,
-        address: &str,
-    ) -> Option<StockRenewal> {
-        let view = self.service.reads().view_unchecked();
-        let live = view.tables.registration(key).filter(|live| *live.address == *address);
-        let latest = self.service.liveness.connections.lock().latest(connection, key);
-        let epoch = latest.max(live.map(|live| live.epoch))?;
-        Some(StockRenewal { key: key.clone(), epoch, content_digest: None })
-    }
-
-    /// Runs a step of a request, and renews the broker's lease once if that takes long. A registration may wait for
-    /// memory or for the log, and heartbeats wait behind it. Yet each of these requests shows that the broker is alive.
+    /// Runs the work for a request that has just arrived, and sends this renewal if the work takes long. A registration
+    /// may wait for memory or for the log, and heartbeats wait behind it. Their broker must not expire because of that.
     pub(super) async fn renew_if_slow<T>(
         &self,
-        caller: &AdmittedCaller,
-        renewal: impl FnOnce() -> Option<StockRenewal>,
-        step: impl Future<Output = T>,
+        renewal: Option<RenewalWithIdentity>,
+        work: impl Future<Output = T>,
     ) -> T {
-        let mut step = pin!(step);
-        if let Ok(output) = timeout(SLOW_STEP, &mut step).await {
+        let mut work = pin!(work);
+        if let Ok(output) = timeout(SLOW_REQUEST, &mut work).await {
             return output;
         }
-        if let Some(renewal) = renewal() {
-            // Nobody waits for this renewal, because the request gets its own answer.
-            self.renewals.try_send((caller.renewal(renewal), oneshot::channel().0)).ok();
+        // Half of the queue is left to the renewals whose answers are awaited.
+        let has_room = self.renewals.capacity() > self.renewals.max_capacity() / 2;
+        if let Some(renewal) = renewal.filter(|_| has_room) {
+            self.renewals.try_send((renewal, oneshot::channel().0)).ok();
         }
-        step.await
+        work.await
     }
 
     /// Sends a renewal to the leader, and records its success. It retries after temporary errors, because a stock broker

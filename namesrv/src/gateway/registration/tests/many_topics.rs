@@ -54,6 +54,10 @@ async fn a_registration_that_waits_renews_the_lease_and_so_do_the_requests_behin
         let left_ms = scene.leader().service.lessor.left_ms(&[master("a")])[0].expect("a lease");
         assert!(Duration::from_millis(left_ms) >= TTL - SOON / 4, "{left_ms} ms");
     }
+    // A registration on a new connection may come from another process, and renews nothing.
+    sleep(TTL / 2).await;
+    scene.replica(1).connect().ask(changed.registration()).await;
+    scene.until(TTL / 2, |scene| scene.leader().log.expiries() == 1).await;
 }
 
 #[tokio::test(start_paused = true)]
