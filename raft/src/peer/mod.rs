@@ -39,5 +39,5 @@ mod snapshots;
 pub(crate) mod version;
 
 fn unexpected_request() -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, "a request that this connection is not for")
+    crate::disk::invalid_data("a request that this connection is not for")
 }

@@ -11,7 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
-use bytes::Bytes;
+use bytes::{Buf as _, Bytes};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -80,11 +80,10 @@ pub(super) fn with_checksum(table: Table, key: &[u8], body: &[&[u8]]) -> Vec<u8>
 /// # Errors
 /// `InvalidData` when it is damaged or of a later version.
 pub(super) fn checked_body<'a>(table: Table, key: &[u8], value: &'a [u8]) -> io::Result<&'a [u8]> {
-    let Some((header, body)) = value.split_at_checked(HEADER_BYTES) else {
+    let Some((mut header, body)) = value.split_at_checked(HEADER_BYTES) else {
         return Err(damaged(table, key, format!("only {} bytes are left of it", value.len())));
     };
-    let version = header[0];
-    let written = u32::from_le_bytes([header[1], header[2], header[3], header[4]]);
+    let (version, written) = (header.get_u8(), header.get_u32_le());
     let computed = checksum(table, key, version, &[body]);
     if written != computed {
         let what = format!("its checksum is {written:08x}, its bytes have {computed:08x}");

@@ -83,11 +83,9 @@ fn read_entries(disk: &dyn Disk, contents: &mut LogContents) -> io::Result<Vec<V
         contents.last = Some(entry.log_id);
         contents.tail.push(entry, 0);
     }
-    let orphans = entries.orphans;
-    for key in &orphans {
-        if number_at(key) < Some(contents.last.next_index()) {
-            return Err(damaged(Table::Log, key, "its head is missing"));
-        }
+    let end = contents.last.next_index();
+    if let Some(key) = entries.orphans.iter().find(|key| number_at(key) < Some(end)) {
+        return Err(damaged(Table::Log, key, "its head is missing"));
     }
-    Ok(orphans)
+    Ok(entries.orphans)
 }

@@ -4,6 +4,7 @@
 use std::io;
 
 use itertools::iproduct;
+use openraft::LogIdOptionExt as _;
 use openraft::storage::RaftLogStorage;
 
 use super::script::{Script, check, reopen};
@@ -63,7 +64,7 @@ async fn a_store_that_was_opened_after_a_crash_can_go_on_and_crash_again() {
             first.entries.clear();
             last = Some(snapshot);
         }
-        let entry = toy::entry(1000, last.map_or(0, |last| last.index + 1), 50_000);
+        let entry = toy::entry(1000, last.next_index(), 50_000);
         toy::append(&mut log, vec![entry.clone()]).await.expect(&context);
         log.save_vote(&Vote::new(1000, 1)).await.expect(&context);
 
@@ -89,7 +90,7 @@ async fn fails_cleanly(fault: impl FnOnce(&SimulatedDisk), loss: Loss, context: 
     let mut log = script.store.log.clone();
     let vote = Vote::new(1_000_000, 1);
     assert!(log.save_vote(&vote).await.is_err(), "{context}: a vote after the failure");
-    let next = log.get_log_state().await.expect(context).last_log_id.map_or(0, |l| l.index + 1);
+    let next = log.get_log_state().await.expect(context).last_log_id.next_index();
     let appended = toy::append(&mut log, vec![toy::entry(1_000_000, next, 10)]).await;
     assert!(appended.is_err(), "{context}: an append after the failure");
 

@@ -6,6 +6,7 @@ use std::fmt::Debug;
 use std::io;
 use std::time::Duration;
 
+use openraft::LogIdOptionExt as _;
 use openraft::storage::{RaftLogReader, RaftLogStorage, RaftSnapshotBuilder, RaftStateMachine};
 use signpost_testkit::random::Random;
 
@@ -147,7 +148,7 @@ impl Script {
     }
 
     async fn apply(&mut self) -> io::Result<()> {
-        let next = self.machine.applied_state().await?.0.map_or(0, |applied| applied.index + 1);
+        let next = self.machine.applied_state().await?.0.next_index();
         let count = 1 + self.random(8) as usize;
         let entries = self.attempted.entries.range(next..).take(count);
         let entries: Vec<_> = entries.map(|(_, entry)| entry.clone()).collect();
@@ -166,7 +167,7 @@ impl Script {
 
     async fn purge(&mut self) -> io::Result<()> {
         let Some((snapshot, _)) = self.attempted.snapshot else { return Ok(()) };
-        let first = self.attempted.purged.map_or(0, |purged| purged.index + 1);
+        let first = self.attempted.purged.next_index();
         if first > snapshot.index {
             return Ok(());
         }
@@ -233,7 +234,7 @@ pub(super) fn check(found: &Held, before: &Held, after: &Held, context: &str) {
     is_old_or_new(all.map(|held| held.vote), "vote", context);
     is_old_or_new(all.map(|held| held.snapshot), "snapshot", context);
     is_old_or_new(all.map(|held| held.purged), "purged", context);
-    let first = found.purged.map_or(0, |purged| purged.index + 1);
+    let first = found.purged.next_index();
     for (wanted, index) in (first..).zip(found.entries.keys()) {
         assert_eq!(wanted, *index, "{context}: a hole in the log");
     }
