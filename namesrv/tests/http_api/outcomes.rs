@@ -64,10 +64,9 @@ async fn without_a_leader_writes_are_surely_not_done() {
     api.log.set_status(|status| status.leader = None);
     let entries = api.log.proposed().len();
     for call in CALLS {
-        let reply = api.request(call).send().await;
-        let expected =
+        let (status, reason) =
             if call.contains("local") { (404, "no-such-topic") } else { (503, "no-leader") };
-        assert_eq!((reply.status, reply.reason().as_str()), expected, "{call}");
+        api.request(call).send().await.assert_refused(status, reason);
     }
     assert_eq!(api.log.proposed().len(), entries);
 }

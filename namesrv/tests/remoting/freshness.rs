@@ -122,8 +122,6 @@ async fn a_write_whose_outcome_is_unknown_is_not_done_again_and_too_many_are_tol
     assert!(remark(replica.ask(put("N", "K", "V")).await, 1).contains("unknown"));
     assert_eq!(replica.log.proposed().len(), 1);
     replica.log.set_proposals(Proposals::Overload);
-    assert!(
-        remark(replica.ask(put("N", "K", "V")).await, 2).starts_with("[OVERLOAD]"),
-        "SYSTEM_BUSY"
-    );
+    let busy = remark(replica.ask(put("N", "K", "V")).await, 2);
+    assert!(busy.starts_with("[OVERLOAD]"), "SYSTEM_BUSY: {busy}");
 }

@@ -5,7 +5,6 @@ use signpost_testkit::assert_contains;
 use signpost_testkit::logs::listen;
 use signpost_testkit::wait::until_true;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use crate::replica::{DEADLINE, Replica, look_up, request};
@@ -71,7 +70,7 @@ async fn who_speaks_tls_or_http_is_named_for_it() {
         (b"GET / HTTP/1.1\r\n\r\n", ["speaks HTTP", "--http-addr"], b"HTTP/1.1 400 "),
     ] {
         let replica = Replica::start().await;
-        let mut stream = TcpStream::connect(&replica.address).await.expect("it listens");
+        let mut stream = replica.dial().await.frames.into_inner();
         stream.write_all(start).await.expect("connected");
         let mut answer = Vec::new();
         let read = timeout(DEADLINE, stream.read_to_end(&mut answer));

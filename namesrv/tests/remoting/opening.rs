@@ -13,7 +13,7 @@ use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::replica::{DEADLINE, Peer, Replica, look_up, request};
+use crate::replica::{DEADLINE, Peer, Replica, look_up, remark, request};
 
 /// Starts a replica without data. When the returned future is awaited, it stops the replica and waits for its end.
 fn empty_replica() -> (Arc<FakeLog>, SocketAddr, impl Future<Output = ()>) {
@@ -80,8 +80,7 @@ async fn a_replica_that_is_removed_answers_nothing_and_closes_its_listener() {
     // The connection ends; what is still read before that is refused, with the others' addresses.
     peer.send(look_up("T")).await;
     if let Some(refused) = peer.hear().await {
-        assert_eq!(refused.code, 1);
-        assert!(refused.remark.expect("a remark").contains("http-2:8876"));
+        assert!(remark(refused, 1).contains("http-2:8876"));
         assert_eq!(peer.hear().await, None, "closed");
     }
     timeout(DEADLINE, replica.task).await.expect("it ends").expect("without a panic");

@@ -113,14 +113,12 @@ async fn a_zone_sees_its_own_brokers_and_groups_without_a_master() {
 async fn an_acting_master_is_a_view_and_changes_nothing() {
     let member_topic = "rmq_sys_SYNC_BROKER_MEMBER_a";
     let topics = ["T", member_topic];
-    let prepare = |replica: &Replica| {
-        replica.register(slave("a", 2, &topics));
-        replica.register(slave("a", 1, &topics));
-    };
     let shown = Replica::start_with(|config| config.remoting.support_acting_master = true).await;
     let hidden = Replica::start().await;
-    prepare(&shown);
-    prepare(&hidden);
+    for replica in [&shown, &hidden] {
+        replica.register(slave("a", 2, &topics));
+        replica.register(slave("a", 1, &topics));
+    }
     assert_eq!(shown.log.digest(), hidden.log.digest());
     for version in [NEW, OLD] {
         let of_version = |topic| RemotingCommand { version, ..look_up(topic) };

@@ -10,11 +10,10 @@ const WRITTEN: RouteOutcome = RouteOutcome::Written { changed: 1 };
 fn enforced() -> Log {
     let mut log = Log::default();
     log.apply(RouteCommand::SetClusterVersion(2));
+    let pattern: BrokerPattern = "C/a".parse().expect("a pattern");
     for (name, role, brokers) in
-        [("ops", AccessRole::Admin, vec![]), ("broker-a", AccessRole::Broker, vec!["C/a"])]
+        [("ops", AccessRole::Admin, vec![]), ("broker-a", AccessRole::Broker, vec![pattern])]
     {
-        let pattern = |text: &str| text.parse().expect("a pattern");
-        let brokers = brokers.into_iter().map(pattern).collect();
         log.change_access(AccessChange::PutCredential { name: name.into(), role, brokers });
         let proof = Proof::Certificate { name: name.into() };
         log.change_access(AccessChange::AddProof { credential: name.into(), proof });
