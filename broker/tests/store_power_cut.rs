@@ -69,39 +69,39 @@ async fn child() {
 }
 
 /// Opens an image and says what is wrong with it, if anything.
-fn check(image: &Path, acknowledgements: u64) -> Result<(), String> {
+fn check(image: &Path, acknowledgements: u64) -> Result<(), Box<dyn std::error::Error>> {
     let has_checkpoint = fs::metadata(image.join("checkpoint")).is_ok_and(|file| file.len() > 0);
-    let text = |error: signpost_broker::store::StoreError| error.to_string();
-    let (store, recovery) = Store::open(image, options()).map_err(text)?;
+    let (store, recovery) = Store::open(image, options())?;
     if has_checkpoint && recovery.rebuilt {
-        return Err("queues and index are not what the checkpoint says".to_owned());
+        return Err("queues and index are not what the checkpoint says".into());
     }
-    let found = store.reader().contents().map_err(|error| error.to_string())?;
+    let found = store.reader().contents()?;
     store.close();
-    let stored = read_all(image, options().log_id).map_err(text)?;
+    let stored = read_all(image, options().log_id)?;
     for number in 0..acknowledgements * MESSAGES_EACH {
         let read = stored.get(number as usize).ok_or(format!("message {number} is lost"))?;
         let StoredMessage { queue_offset, physical_offset, store_timestamp_ms, .. } = *read;
         let whole =
             StoredMessage { queue_offset, physical_offset, store_timestamp_ms, ..message(number) };
         if *read != whole {
-            return Err(format!("message {number} is not whole"));
+            return Err(format!("message {number} is not whole").into());
         }
     }
     for name in ["consumequeue", "index"] {
         let _ = fs::remove_dir_all(image.join(name));
     }
     let _ = fs::remove_file(image.join("checkpoint"));
-    let (rebuilt, _) = Store::open(image, options()).map_err(text)?;
-    let is_equal = rebuilt.reader().contents().map_err(|error| error.to_string())? == found;
+    let (rebuilt, _) = Store::open(image, options())?;
+    let is_equal = rebuilt.reader().contents()? == found;
     rebuilt.close();
-    is_equal.then_some(()).ok_or("queues and index are not what a rebuild gives".to_owned())
+    if is_equal { Ok(()) } else { Err("queues and index are not what a rebuild gives".into()) }
 }
 
 /// Cuts the power all over the record, and returns what was wrong afterwards.
 fn cuts(flush: &str) -> Vec<String> {
     let acknowledgements = (0..CUTS).map(|cut| 1 + cut * (ACKNOWLEDGEMENTS - 2) / CUTS);
-    failures((FLUSH, flush), acknowledgements, check)
+    let judge = |image: &Path, count| check(image, count).map_err(|wrong| wrong.to_string());
+    failures((FLUSH, flush), acknowledgements, judge)
 }
 
 #[test]

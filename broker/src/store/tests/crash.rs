@@ -49,39 +49,26 @@ fn send(store: &Store, count: u32, together: u32, told: &mut Told) {
 
 /// What is wrong with a disk after a power cut, if anything: with the log, and with what is built
 /// from it, which must be what a rebuild gives.
-fn judge(disk: &SimDisk, told: &Told) -> Result<Store, String> {
+fn judge(disk: &SimDisk, told: &Told) -> Result<Store, TestCaseError> {
     let has_checkpoint = disk.read("checkpoint").unwrap().is_some_and(|bytes| !bytes.is_empty());
-    let opened = try_open(disk, SMALL);
-    let (store, recovery) = opened.map_err(|error| format!("it does not open: {error}"))?;
-    if has_checkpoint && recovery.rebuilt {
-        return Err("queues and index are not what the checkpoint says".to_owned());
-    }
-    let all = read_all_on(disk, SMALL.log_id).map_err(|error| error.to_string())?;
-    if recovery.messages as usize != all.len() {
-        return Err(format!("{} messages in queues, {} in the log", recovery.messages, all.len()));
-    }
+    let (store, recovery) = try_open(disk, SMALL)
+        .map_err(|error| TestCaseError::fail(format!("it does not open: {error}")))?;
+    let fits_checkpoint = !(has_checkpoint && recovery.rebuilt);
+    prop_assert!(fits_checkpoint, "queues and index are not what the checkpoint says");
+    let all = read_all_on(disk, SMALL.log_id)?;
+    prop_assert_eq!(recovery.messages as usize, all.len(), "messages in queues, and in the log");
     let distinct: BTreeSet<u32> = all.iter().map(|message| message.flag.cast_unsigned()).collect();
-    if distinct.len() != all.len() {
-        return Err("a message came back twice".to_owned());
-    }
+    prop_assert_eq!(distinct.len(), all.len(), "a message came back twice");
     let is_lost = |one: &&u32| !distinct.contains(one) && !told.dropped.contains(one);
     let lost: Vec<_> = told.stored.keys().filter(is_lost).collect();
-    if !lost.is_empty() {
-        return Err(format!("acknowledged and lost: {lost:?}"));
-    }
+    prop_assert!(lost.is_empty(), "acknowledged and lost: {lost:?}");
     let risen: Vec<_> = told.refused.intersection(&distinct).collect();
-    if !risen.is_empty() {
-        return Err(format!("refused and stored: {risen:?}"));
-    }
-    if let Some(torn) = all.iter().find(|message| !is_whole(message)) {
-        return Err(format!("torn: {torn:?}"));
-    }
+    prop_assert!(risen.is_empty(), "refused and stored: {risen:?}");
+    prop_assert_eq!(all.iter().find(|message| !is_whole(message)), None, "torn");
     let reader = store.reader();
     for ((topic, queue_id), end) in &told.ends {
         let next = reader.bounds(topic, *queue_id).max_offset;
-        if next < *end {
-            return Err(format!("queue {queue_id} of {topic} went to {end}, now to {next}"));
-        }
+        prop_assert!(next >= *end, "queue {queue_id} of {topic} went to {end}, now to {next}");
     }
     // What the log alone gives.
     let bare = log_alone(disk);
@@ -92,14 +79,12 @@ fn judge(disk: &SimDisk, told: &Told) -> Result<Store, String> {
             bare.remove("commitlog", start).unwrap();
         }
     }
-    let (rebuilt, how) = try_open(&bare, SMALL).map_err(|error| format!("no rebuild: {error}"))?;
+    let (rebuilt, how) = try_open(&bare, SMALL)
+        .map_err(|error| TestCaseError::fail(format!("no rebuild: {error}")))?;
     assert!(how.rebuilt);
-    let expected = rebuilt.reader().contents().map_err(|error| error.to_string())?;
-    let found = reader.contents().map_err(|error| error.to_string())?;
+    let expected = rebuilt.reader().contents()?;
     rebuilt.close();
-    if found != expected {
-        return Err(format!("not what a rebuild gives:\n{found:?}\n{expected:?}"));
-    }
+    prop_assert_eq!(reader.contents()?, expected, "not what a rebuild gives");
     Ok(store)
 }
 
@@ -139,7 +124,7 @@ fn cut_and_recover(
         store.close();
         disk.power_cut(coin(seed.wrapping_add(round)));
     }
-    judge(disk, &told)?.close();
+    judge(disk, &told).map_err(|wrong| wrong.to_string())?.close();
     Ok(())
 }
 
