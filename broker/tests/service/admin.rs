@@ -141,8 +141,7 @@ async fn metrics_have_rocketmq_s_names() {
         ("broker_permission", "", 6),
         ("consumer_group_number", "", 1),
     ] {
-        let line = format!("rocketmq_{name}{{{labels}{further_labels}}} {value}");
-        assert!(said.contains(&line), "{line}\nin\n{said}");
+        assert_contains(&said, &[&format!("rocketmq_{name}{{{labels}{further_labels}}} {value}")]);
     }
     assert!(said.contains("rocketmq_storage_size{") && answer.status == 200, "{said}");
     // Counters are removed with their group (207), and with their topic (215).

@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures_util::future::{join_all, select};
 use signpost_broker::BrokerConfig;
 use signpost_remoting::response;
+use signpost_testkit::assert_contains;
 use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
@@ -129,8 +130,7 @@ async fn a_disk_above_its_mark_refuses_sends_and_serves_pulls() {
     let stage = stage.restart(&["--disk-clean-above=0", "--disk-refuse-above=0"]).await;
     let send = async |stage: &Stage| stage.producer().send("T", 1, "hello").await;
     soon("refused", async || send(&stage).await.code == response::SERVICE_NOT_AVAILABLE).await;
-    let said = send(&stage).await.remark.unwrap();
-    assert!(said.contains("of the broker's disk are used"), "{said}");
+    assert_contains(&send(&stage).await.remark.unwrap(), &["of the broker's disk are used"]);
     let consumer = stage.consumer(&["T"]).await;
     assert_eq!(consumer.pull("T", 1, 0).await.code, 0, "the segment that is written stays");
     let stage = stage.restart(&[]).await;

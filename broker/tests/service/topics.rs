@@ -7,6 +7,7 @@ use futures_util::future::join_all;
 use serde_json::json;
 use signpost_remoting::send::SendHeader;
 use signpost_remoting::{RemotingCommand, response};
+use signpost_testkit::assert_contains;
 use signpost_testkit::requests::{command, frames, send};
 use signpost_testkit::wait::until_seen;
 
@@ -192,8 +193,7 @@ async fn a_message_for_a_new_topic_waits_until_the_name_cluster_has_it() {
     stage.names.set_route("T", r#"{"queueDatas":[]}"#);
     let refused = producer.send("T", 0, "x").await;
     assert_eq!(refused.code, response::SERVICE_NOT_AVAILABLE, "{refused:?}");
-    let remark = refused.remark.unwrap_or_default();
-    assert!(remark.contains("nobody would find the message"), "{remark}");
+    assert_contains(&refused.remark.unwrap(), &["nobody would find the message"]);
     stage.names.asked.lock().routes.clear();
     producer.store("T", 0, &["x"]).await;
 }

@@ -58,8 +58,7 @@ async fn damage_before_acknowledged_messages_is_an_error_and_changes_nothing() {
             let segment = || log_bytes(&there, start, 0, OPTIONS.segment_bytes as usize);
             let damaged = segment();
             let error = refused_as_damaged(&there, OPTIONS);
-            assert!(error.contains("restore the file from a complete copy"), "{error}");
-            assert!(error.contains("rename it back"), "{error}");
+            assert_contains(&error, &["restore the file from a complete copy", "rename it back"]);
             assert_eq!(segment(), damaged, "the damaged file was changed");
         }
     }

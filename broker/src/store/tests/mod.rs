@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use signpost_remoting::message::StoredMessage;
+use signpost_testkit::assert_contains;
 use signpost_testkit::random::Random;
 
 use self::sim::SimDisk;

@@ -122,7 +122,7 @@ async fn a_filling_disk_takes_the_oldest_segments_and_then_refuses() {
     assert!(clean(&store, 0).refusing);
     let error = store.append(vec![message(1)]).map(drop).unwrap_err();
     assert!(matches!(error, StoreError::DiskUsed { .. }) && error.is_definite(), "{error}");
-    assert!(error.to_string().contains("95% of the broker's disk"), "{error}");
+    assert_contains(&error, &["95% of the broker's disk"]);
 
     disk.state().used_ratio = 0.5;
     let cleaned = clean(&store, 0);
