@@ -44,12 +44,10 @@ impl Answer {
         self.body.value.get(name)
     }
 
-    /// The addresses in an answer to 901.
-    pub(crate) fn addresses(&self) -> Vec<&str> {
-        let group = self.field("brokerMemberGroup");
-        let table = group.and_then(|group| group["brokerAddrs"].as_object());
-        let addresses = table.into_iter().flat_map(|table| table.values());
-        addresses.filter_map(Value::as_str).collect()
+    /// Whether an answer to 901 has this address.
+    pub(crate) fn lists(&self, address: &str) -> bool {
+        let table = self.body.value["brokerMemberGroup"]["brokerAddrs"].as_object();
+        table.is_some_and(|table| table.values().any(|listed| listed.as_str() == Some(address)))
     }
 
     /// Takes a field out of its body; says whether it was there.

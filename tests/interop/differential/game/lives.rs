@@ -75,9 +75,8 @@ impl Game {
     /// Waits until a member is gone from both name servers, which happens after the answer.
     async fn gone(&mut self, group: usize, at: usize) {
         let of = &self.groups[group];
-        let address = of.members[at].address.clone();
         let request = members_of(of.cluster, of.name);
-        let is_gone = move |answer: &Answer| !answer.addresses().contains(&&*address);
+        let is_gone = |answer: &Answer| !answer.lists(&of.members[at].address);
         self.sides.until("a broker is gone", &self.tool, request, is_gone).await;
     }
 
@@ -87,8 +86,8 @@ impl Game {
         let (who, address) = (members_of(of.cluster, of.name), of.members[at].address.clone());
         until("the stock name server takes it away", || async {
             let (ours, stock) = self.sides.peek(&self.tool, who.clone()).await;
-            assert!(ours.addresses().contains(&&*address), "it was taken away");
-            if stock.addresses().contains(&&*address) { Err(stock) } else { Ok(()) }
+            assert!(ours.lists(&address), "it was taken away");
+            if stock.lists(&address) { Err(stock) } else { Ok(()) }
         })
         .await;
         self.sides.meet(difference);
