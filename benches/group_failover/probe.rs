@@ -57,22 +57,21 @@ impl Probe {
         roles.await.expect("both brokers are in sync")
     }
 
-    async fn roles(&self) -> Result<Roles, String> {
+    async fn roles(&self) -> Result<Roles, Box<dyn std::error::Error>> {
         let asked = RemotingCommand::request(request::CONTROLLER_GET_METADATA_INFO);
         let answer = done(&self.client, self.next_of(&self.controllers), asked).await?;
-        let info =
-            ControllerInfoHeader::from_ext(&answer.ext).map_err(|error| error.to_string())?;
+        let info = ControllerInfoHeader::from_ext(&answer.ext)?;
         let leader = index_of(&self.controllers, &info.leader_address).ok_or("no leader")?;
 
         let asked = RemotingCommand::request(request::CONTROLLER_GET_SYNC_STATE_DATA)
             .with_body(format!(r#"["{NAME}"]"#));
         let answer = done(&self.client, self.controllers[leader], asked).await?;
-        let groups: GroupReports = json::parse(&answer.body).map_err(|error| error.to_string())?;
+        let groups: GroupReports = json::parse(&answer.body)?;
         let group = groups.replicas_info_table.get(NAME).ok_or("no group")?;
         let copies = group.in_sync_replicas.iter().filter(|member| member.alive).count();
         match index_of(&self.brokers, &group.master_address) {
             Some(master) if copies == 2 => Ok(Roles { leader, master }),
-            _ => Err(format!("{group:?}")),
+            _ => Err(format!("{group:?}").into()),
         }
     }
 
