@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use itertools::Itertools as _;
 use signpost_namesrv::routes::RouteTables;
-use signpost_namesrv::routes::command::{Caller, RouteCommand, RouteOutcome};
+use signpost_namesrv::routes::command::{Caller, Expire, RouteCommand, RouteOutcome};
 use signpost_raft::codec;
 use signpost_raft::machine::{Index, NodeId};
 use signpost_raft::store::journal::JournalRecord;
@@ -111,6 +111,14 @@ impl Truth {
     /// All commands, in order.
     pub fn entries(&self) -> impl Iterator<Item = (Index, &AppliedEntry)> {
         self.entries.iter().map(|(index, entry)| (*index, entry))
+    }
+
+    /// The expiries that have removed a broker, in order.
+    pub(super) fn expiries(&self) -> impl Iterator<Item = (Index, &Expire)> {
+        self.entries().filter_map(|(index, entry)| match (&entry.command, &entry.outcome) {
+            (RouteCommand::Expire(expire), RouteOutcome::Expired) => Some((index, expire)),
+            _ => None,
+        })
     }
 
     /// Replays the sequence once, and calls `look` with each of `items` and the tables as they were when everything up

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use itertools::Itertools as _;
 use signpost_client::types::BrokerList;
-use signpost_namesrv::routes::command::{BrokerKey, Claim, RouteCommand, RouteOutcome};
+use signpost_namesrv::routes::command::{BrokerKey, Claim, RouteCommand};
 use signpost_raft::machine::Index;
 
 use super::agreement::Truth;
@@ -188,11 +188,7 @@ fn is_superseded(call: &Operation, (claim, epoch): (Claim, Index)) -> bool {
 fn expired(truth: &Truth, operations: &[Operation], renewals: &LeaseRenewals<'_>) -> Vec<String> {
     let moments = Moments::new(operations);
     let mut violations = Vec::new();
-    for (index, entry) in truth.entries() {
-        let RouteCommand::Expire(expire) = &entry.command else { continue };
-        if entry.outcome != RouteOutcome::Expired {
-            continue;
-        }
+    for (index, expire) in truth.expiries() {
         let held = renewals.get(&expire.key).into_iter().flatten();
         let held = held.filter(|renewal| renewal.epoch == Some(expire.epoch));
         if let Some(seen) = moments.seen(index)

@@ -12,7 +12,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use signpost_namesrv::routes::command::{BrokerKey, RouteCommand, RouteOutcome};
+use signpost_namesrv::routes::command::BrokerKey;
 
 use super::agreement::Truth;
 use super::findings::Judged;
@@ -59,10 +59,8 @@ pub(super) fn early(
     };
     let mut violations = missing(operations, &renewals, lived);
     let moments = Moments::new(operations);
-    for (index, entry) in truth.into_iter().flat_map(Truth::entries) {
-        if let RouteCommand::Expire(expire) = &entry.command
-            && entry.outcome == RouteOutcome::Expired
-            && let Some(from) = moments.not_yet(index)
+    for (index, expire) in truth.into_iter().flat_map(Truth::expiries) {
+        if let Some(from) = moments.not_yet(index)
             && let Some(seen) = moments.seen(index)
             && let Some(renewals) = renewals.get(&expire.key)
             && let Some(renewal) = held(renewals, from, seen.ended)
