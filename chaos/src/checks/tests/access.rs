@@ -96,10 +96,9 @@ fn an_intruders_write_under_another_name_is_caught_by_the_history() {
 fn who_may_write_must_not_be_refused() {
     let refused_by_tables = by(outdated("operators"), put("k", "a"));
     assert_eq!(found(vec![refused_by_tables], &[]), (1, 0));
-    let intruder = of_intruder(denied(put("k", "b")));
     let at =
         |moment| Operation { began: ms(moment), ended: ms(moment + 1), ..denied(put("k", "a")) };
-    let intruder = Operation { began: ms(20), ended: ms(21), ..intruder };
+    let intruder = of_intruder(Operation { call: Call::Write(put("k", "b")), ..at(20) });
     assert_eq!(found(Vec::new(), &[intruder.clone(), at(30)]), (1, 1));
     let at_fifth = [intruder.clone(), Operation { replica: 5, ..at(30) }];
     assert_eq!(check(&truth(&[]), &at_fifth, 5).violations.len(), 1, "the cluster began with five");

@@ -80,8 +80,7 @@ fn dead_brokers_are_gone_in_time_or_caught() {
 
 #[test]
 fn where_nobody_may_dial_and_after_a_change_of_leader_the_lease_decides() {
-    let mut hidden = [life(0, Some(100))];
-    hidden[0].may_be_dialled = false;
+    let hidden = [BrokerLifetime { may_be_dialled: false, ..life(0, Some(100)) }];
     let always = bounds(0, 9_000);
     assert_eq!(found(&[listed(true, 3, 1_100)], &hidden, &always), (0, 0, vec![]));
     assert_eq!(found(&[listed(true, 3, 1_300)], &hidden, &always).0, 1);

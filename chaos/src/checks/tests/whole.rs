@@ -40,16 +40,14 @@ fn found(breaking: impl FnOnce(&mut Evidence)) -> Vec<String> {
 #[test]
 fn each_broken_run_is_caught_by_its_checker() {
     assert_eq!(found(|_| ()), NOTHING, "a good run passes");
+    let with = |operation: Operation| found(|run| run.operations.push(operation));
     // Seen by its index, and by what it says.
-    let stale = |run: &mut Evidence| run.operations.push(read(None, 1, 60, 61));
-    assert_eq!(found(stale), ["order", "linearizable"]);
+    assert_eq!(with(read(None, 1, 60, 61)), ["order", "linearizable"]);
     let old = || local(read(None, 1, 60, 61), Some(2));
-    assert_eq!(found(|run| run.operations.push(old())), ["min_index"]);
+    assert_eq!(with(old()), ["min_index"]);
     let waiting = Read { min_index: None, after: Some(2), ..old().read().unwrap().clone() };
-    let waiting = || Operation { call: Call::Read(waiting.clone()), ..old() };
-    assert_eq!(found(|run| run.operations.push(waiting())), ["min_index"]);
-    let lost = || wrote(put("k", "lost"), 6, 30, 31);
-    assert_eq!(found(|run| run.operations.push(lost())), ["answers"]);
+    assert_eq!(with(Operation { call: Call::Read(waiting), ..old() }), ["min_index"]);
+    assert_eq!(with(wrote(put("k", "lost"), 6, 30, 31)), ["answers"]);
     let unasked = |run: &mut Evidence| drop(run.operations.remove(4));
     assert_eq!(found(unasked), ["linearizable", "outcomes"]);
     let wiped = |run: &mut Evidence| {
