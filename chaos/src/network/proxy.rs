@@ -131,12 +131,10 @@ async fn one_way(
     let (put, mut take) = mpsc::channel::<(Instant, Vec<u8>)>(PIECES_MAX);
     let reading = async move {
         for count in 1_u64.. {
-            let mut piece = vec![0; PIECE_BYTES];
-            let length = from.read(&mut piece).await?;
-            if length == 0 {
+            let mut piece = Vec::with_capacity(PIECE_BYTES);
+            if from.read_buf(&mut piece).await? == 0 {
                 break;
             }
-            piece.truncate(length);
             let delay = match links.troubles.borrow().get(&link) {
                 Some(Trouble::Slow) => SLOW,
                 Some(Trouble::Far) => FAR,
