@@ -39,5 +39,5 @@ mod snapshots;
 pub(crate) mod version;
 
 fn unexpected_request() -> io::Error {
-    crate::disk::invalid_data("a request that this connection is not for")
+    io::Error::new(io::ErrorKind::InvalidData, "a request that this connection is not for")
 }

@@ -38,7 +38,6 @@ use super::message::{PeerRequest, PeerResponse};
 use super::version::ProcessId;
 use super::{snapshots, unexpected_request};
 use crate::blocking::{LARGE_BYTES, poll_blocking_if};
-use crate::disk::invalid_data;
 use crate::large;
 use crate::machine::{Index, NodeId};
 use crate::shared::Core;
@@ -201,7 +200,7 @@ impl PeerClient {
 
     pub(super) fn unexpected_response(&mut self) -> RpcError {
         self.connection.close();
-        network_error(&invalid_data("a peer answered something else"))
+        network_error(&io::Error::new(io::ErrorKind::InvalidData, "a peer answered something else"))
     }
 
     /// Notes what the peer has acknowledged, and warns when it lacks some of that. The lost entries are sent again
