@@ -9,7 +9,7 @@ use std::time::SystemTime;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use signpost_raft::blocking::drop_in_background;
-use signpost_raft::machine::{Index, Machine, NodeId, Section, SectionIter, TakesLong};
+use signpost_raft::machine::{Classifier, Index, Machine, NodeId, Section, SectionIter};
 use tokio::sync::watch;
 
 use crate::answers::milliseconds;
@@ -143,9 +143,9 @@ impl Machine for RouteMachine {
         tables.apply_in_steps(index, command, pace).await
     }
 
-    fn long_commands(&self) -> TakesLong<RouteCommand> {
+    fn classifier(&self) -> Classifier<RouteCommand> {
         let published = self.published();
-        Arc::new(move |command| published.peek().tables.takes_long(command))
+        Arc::new(move |command| published.peek().tables.class_of(command))
     }
 
     fn note_members(&mut self, index: Index, voters: &[NodeId], learners: &[NodeId]) {

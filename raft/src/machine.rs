@@ -24,8 +24,19 @@ pub type SectionIter<'a> = &'a mut dyn Iterator<Item = Section>;
 /// The size of the largest [`Section`].
 pub const SECTION_BYTES_MAX: usize = 8 * 1024 * 1024;
 
-/// Says whether a command would take long to apply. It may be wrong: that costs only time.
-pub type TakesLong<C> = Arc<dyn Fn(&C) -> bool + Send + Sync>;
+/// How the leader schedules a command. Waiting commands enter the log in the order of these variants.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum CommandClass {
+    /// It is applied quickly, in a batch with others.
+    Short,
+    /// A long command that overtakes the other long ones. An endless stream of these would starve them.
+    UrgentLong,
+    /// It takes long to apply. The leader holds later commands back until it is applied, for five seconds at most.
+    Long,
+}
+
+/// Returns the class of a command. It may be wrong: that costs only time.
+pub type Classifier<C> = Arc<dyn Fn(&C) -> CommandClass + Send + Sync>;
 
 /// A deterministic state machine, which only the log drives.
 ///
@@ -51,10 +62,9 @@ pub trait Machine: Send + Sync + 'static {
         async move { self.apply(index, command) }
     }
 
-    /// Tells the commands that take long. The leader holds later commands back until it has applied such a
-    /// command, for five seconds at most. Short commands may overtake long ones that still wait.
-    fn long_commands(&self) -> TakesLong<Self::Command> {
-        Arc::new(|_| false)
+    /// Returns the function that the leader calls for each command before it proposes it.
+    fn classifier(&self) -> Classifier<Self::Command> {
+        Arc::new(|_| CommandClass::Short)
     }
 
     /// The cluster has these members from `index` on. This must not change the digest.

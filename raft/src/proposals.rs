@@ -8,7 +8,7 @@
 //! commands were committed, every linearizable read would have to wait until they were applied too. The later commands
 //! lose little by waiting, because they cannot be applied before the long one anyway.
 //!
-//! Short commands may overtake long ones that still wait. So concurrent commands enter the log in no fixed order.
+//! Short and urgent commands may overtake long ones that still wait. So concurrent commands enter the log in no fixed order.
 
 pub(crate) mod queue;
 
@@ -27,7 +27,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use self::queue::{Proposal, Written};
 use crate::codec;
-use crate::machine::{Index, Machine, NodeId, Term};
+use crate::machine::{CommandClass, Index, Machine, NodeId, Term};
 use crate::replica::Replica;
 use crate::rounds;
 use crate::shared::Core;
@@ -114,8 +114,8 @@ impl<M: Machine> Replica<M> {
         if encoded.len() as u64 > codec::COMMAND_BYTES_MAX {
             return Err(ProposeError::TooLarge(format!("it has {} bytes", encoded.len())));
         }
-        let takes_long = (self.takes_long)(&command);
-        let Applied { index, outcome } = self.core.propose(encoded, takes_long, term).await?;
+        let class = (self.classify)(&command);
+        let Applied { index, outcome } = self.core.propose(encoded, class, term).await?;
         let outcome = codec::decode(&outcome).map_err(|error| {
             tracing::error!(%error, "an outcome cannot be decoded");
             ProposeError::Unknown
@@ -130,14 +130,14 @@ impl Core {
     fn propose(
         &self,
         command: Vec<u8>,
-        takes_long: bool,
+        class: CommandClass,
         term: Option<Term>,
     ) -> BoxFuture<'_, Proposed<Bytes>> {
         let (command, mut attempts) = (Payload(Bytes::from(command)), 0);
         Box::pin(async move {
             let written = loop {
                 let (answer, answered) = oneshot::channel();
-                let proposal = Proposal { command: command.clone(), takes_long, term, answer };
+                let proposal = Proposal { command: command.clone(), class, term, answer };
                 self.next_batch.send(proposal).await.map_err(|_| ProposeError::Unknown)?;
                 let refusal = match answered.await {
                     Ok(Ok(written)) => break written,
@@ -165,16 +165,17 @@ impl Core {
 
 /// Hands the waiting commands to openraft, batch after batch.
 pub(crate) async fn write_batches(core: Arc<Core>, mut waiting: mpsc::Receiver<Proposal>) {
+    let is_short = |proposal: &Proposal| proposal.class == CommandClass::Short;
     let mut batch = Vec::new();
     while !batch.is_empty() || waiting.recv_many(&mut batch, BATCH_MAX).await > 0 {
         // A long command is dropped if its proposer has given up. Otherwise repeated ones would pile up here, and one
         // could enter the log after a command that its proposer has sent since.
-        batch.retain(|proposal| !(proposal.takes_long && proposal.answer.is_closed()));
+        batch.retain(|proposal| is_short(proposal) || !proposal.answer.is_closed());
         if batch.is_empty() {
             continue;
         }
-        batch.sort_by_key(|proposal| proposal.takes_long);
-        let short = batch.partition_point(|proposal| !proposal.takes_long);
+        batch.sort_by_key(|proposal| proposal.class);
+        let short = batch.partition_point(is_short);
         let is_long = short == 0;
         let proposals = batch.drain(..if is_long { 1 } else { short });
         let (commands, answers): (Vec<_>, Vec<_>) =

@@ -12,7 +12,7 @@ use tokio_util::task::TaskTracker;
 use crate::config::Config;
 use crate::contact::LeaderContact;
 use crate::disk::Disk;
-use crate::machine::{Machine, TakesLong};
+use crate::machine::{Classifier, Machine};
 use crate::network::{Listener, Network};
 use crate::peer::calls::PeerCalls;
 pub use crate::peer::calls::{CallError, CallFuture, CallHandler};
@@ -47,12 +47,12 @@ use crate::{
 pub struct Replica<M: Machine> {
     #[deref]
     running: RunningReplica,
-    pub(crate) takes_long: TakesLong<M::Command>,
+    pub(crate) classify: Classifier<M::Command>,
 }
 
 impl<M: Machine> Clone for Replica<M> {
     fn clone(&self) -> Self {
-        Replica { running: self.running.clone(), takes_long: Arc::clone(&self.takes_long) }
+        Replica { running: self.running.clone(), classify: Arc::clone(&self.classify) }
     }
 }
 
@@ -90,11 +90,11 @@ impl<M: Machine> Replica<M> {
         check_owner(&config, &store.identity.get()).map_err(OpenError::Config)?;
         let journal = config.journal.as_deref().map(FileJournal::open).transpose()?.flatten();
         let journal = journal.map(|journal| Box::new(journal) as Box<dyn Journal>);
-        let takes_long = machine.long_commands();
+        let classify = machine.classifier();
         let machine =
             MachineStore::new(PlantedMachine::new(machine), store.snapshots.clone(), journal);
         let running = start(config, store, network, listener, machine).await?;
-        Ok(Replica { running, takes_long })
+        Ok(Replica { running, classify })
     }
 }
 

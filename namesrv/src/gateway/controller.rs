@@ -252,7 +252,7 @@ fn read_group(
     let service = Arc::clone(&shared.service);
     let deadline = tokio::time::Instant::now() + shared.config.write_patience / 2;
     Ok(Reply::later(async move {
-        match service.reads().latest(deadline).await {
+        match service.reads().latest_early(deadline).await {
             Ok(view) => answer(view.tables.group(&name).map(|group| &**group)),
             Err(error) => unanswered(&error),
         }

@@ -34,7 +34,7 @@ pub(super) async fn ready(mut request: ApiRequest) -> HttpResult {
         since.map_or(Duration::ZERO, |since| since.elapsed())
     };
     let mut reasons = reasons(&status, leaderless);
-    if quorum && let Err(error) = api.service.reads().latest(request.deadline.at).await {
+    if quorum && let Err(error) = api.service.reads().latest_early(request.deadline.at).await {
         reasons.push(error.to_string());
     }
     let ok = reasons.is_empty();

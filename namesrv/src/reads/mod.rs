@@ -4,7 +4,7 @@
 //! round's index, and answers from the published tables. A local read answers from the tables as they are. Both may ask
 //! for a `min_index`, and a read of routes may wait for a change.
 //!
-//! A linearizable read of routes, KV entries or clusters need not wait until a command with many
+//! A linearizable read of routes, KV entries, clusters or a group's roles need not wait until a command with many
 //! topics is fully applied. It uses early tables (`routes::early`), which show the command's result
 //! for the requested topics.
 //!
@@ -115,6 +115,12 @@ impl Reads {
     pub(crate) async fn latest(&self, deadline: Instant) -> Result<Arc<View>, ServiceError> {
         let consistency = Consistency::Linearizable;
         self.view(None, &ReadOptions { consistency, min_index: None, deadline }).await
+    }
+
+    /// Like [`Reads::latest`], for callers that look at no topic. So it may return early tables.
+    pub(crate) async fn latest_early(&self, deadline: Instant) -> Result<Arc<View>, ServiceError> {
+        let consistency = Consistency::Linearizable;
+        self.view(Some(&[]), &ReadOptions { consistency, min_index: None, deadline }).await
     }
 
     /// Reads this replica's tables when they have reached `index`. This needs no leader.

@@ -5,9 +5,11 @@
 //! command's changes except those of topics, and a topic is updated only when a reader asks for it. The same functions
 //! update the final tables, so both give the same answers at one index.
 
+use signpost_raft::machine::CommandClass::{self, Long, Short, UrgentLong};
 use signpost_raft::machine::Index;
 
 use super::command::RouteCommand;
+use super::group::GroupChange;
 use super::row::Name;
 use super::tables::RouteTables;
 
@@ -52,25 +54,33 @@ impl EarlyTables {
 }
 
 impl RouteTables {
-    /// Whether this command would take long to apply to these tables. The leader then holds later
+    /// Says whether this command would take long to apply to these tables. The leader then holds later
     /// commands back, because early tables help only while no later command is committed.
-    pub(crate) fn takes_long(&self, command: &RouteCommand) -> bool {
-        let topics = match command {
-            RouteCommand::By { command, .. } => return self.takes_long(command),
+    ///
+    /// Expiries and elections are urgent, because producers send to a dead broker until they are applied.
+    pub(crate) fn class_of(&self, command: &RouteCommand) -> CommandClass {
+        let (topics, class) = match command {
+            RouteCommand::By { command, .. } => return self.class_of(command),
             RouteCommand::Register(register) if register.base.is_none() => {
-                register.topics.len().max(self.topics_of_len(&register.key.name))
+                (register.topics.len().max(self.topics_of_len(&register.key.name)), Long)
             }
-            RouteCommand::Register(change) => change.topics.len() + change.gone.len(),
-            RouteCommand::Patch(patch) => patch.topics.len(),
-            RouteCommand::Unregister(unregister) => self.topics_of_len(&unregister.key.name),
+            RouteCommand::Register(change) => (change.topics.len() + change.gone.len(), Long),
+            RouteCommand::Patch(patch) => (patch.topics.len(), Long),
+            RouteCommand::SetWritePermission { broker_name: name, .. } => {
+                (self.topics_of_len(name), Long)
+            }
+            RouteCommand::Unregister(unregister) => {
+                (self.topics_of_len(&unregister.key.name), Long)
+            }
             RouteCommand::Expire(expire) | RouteCommand::ExpireAt { expire, .. } => {
-                self.topics_of_len(&expire.key.name)
+                (self.topics_of_len(&expire.key.name), UrgentLong)
             }
-            RouteCommand::SetWritePermission { broker_name: name, .. }
-            | RouteCommand::ChangeGroup { name, .. } => self.topics_of_len(name),
-            _ => 0,
+            RouteCommand::ChangeGroup { name, change: GroupChange::Elect { .. }, .. } => {
+                (self.topics_of_len(name), UrgentLong)
+            }
+            _ => return Short,
         };
-        topics > LONG_TOPICS
+        if topics > LONG_TOPICS { class } else { Short }
     }
 }
 
@@ -79,26 +89,35 @@ mod tests {
     use super::*;
     use crate::fake_log::{by, expiry, master, put_kv, registration, unregistration};
     use crate::routes::command::Identity;
+    use crate::routes::group::ElectionCause;
 
     #[test]
     fn commands_take_long_if_their_broker_has_many_topics() {
         let names: Vec<String> = (0..=LONG_TOPICS).map(|number| format!("t{number}")).collect();
         let names: Vec<&str> = names.iter().map(String::as_str).collect();
         let mut tables = RouteTables::new();
-        for (index, name, topics, is_long) in
-            [(1, "large", &names[..], true), (2, "small", &names[..9], false)]
+        for (index, name, topics, at_most) in
+            [(1, "large", &names[..], Long), (2, "small", &names[..9], Short)]
         {
             let register = RouteCommand::Register(registration(name, 1, topics));
-            assert_eq!(tables.takes_long(&register), is_long, "{name}");
+            assert_eq!(tables.class_of(&register), at_most, "{name}");
             tables.apply(index, register);
-            for command in [
-                by(Identity::Anonymous, unregistration(master(name))),
-                expiry(master(name), index),
-                RouteCommand::Register(registration(name, 2, &[])),
+            let of_group = |change| RouteCommand::ChangeGroup {
+                cluster: "C".into(),
+                name: name.into(),
+                change,
+            };
+            let elect = GroupChange::Elect { id: 1, former_epoch: 1, cause: ElectionCause::Silent };
+            for (command, class) in [
+                (by(Identity::Anonymous, unregistration(master(name))), Long),
+                (RouteCommand::Register(registration(name, 2, &[])), Long),
+                (expiry(master(name), index), UrgentLong),
+                (of_group(elect), UrgentLong),
+                (of_group(GroupChange::Prefer(None)), Short),
+                (put_kv("n", "k", "v"), Short),
             ] {
-                assert_eq!(tables.takes_long(&command), is_long, "{command:?}");
+                assert_eq!(tables.class_of(&command), class.min(at_most), "{command:?}");
             }
         }
-        assert!(!tables.takes_long(&put_kv("n", "k", "v")));
     }
 }

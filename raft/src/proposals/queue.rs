@@ -3,7 +3,7 @@
 use openraft::raft::WriteResult;
 use tokio::sync::oneshot;
 
-use crate::machine::Term;
+use crate::machine::{CommandClass, Term};
 use crate::types::{Payload, TypeConfig};
 
 pub(super) type Written = WriteResult<TypeConfig>;
@@ -11,7 +11,7 @@ pub(super) type Written = WriteResult<TypeConfig>;
 /// A command that waits for its batch.
 pub(crate) struct Proposal {
     pub(super) command: Payload,
-    pub(super) takes_long: bool,
+    pub(super) class: CommandClass,
     /// The only term in which it may be appended.
     pub(super) term: Option<Term>,
     pub(super) answer: oneshot::Sender<Written>,

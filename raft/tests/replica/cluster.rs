@@ -57,6 +57,7 @@ pub(crate) async fn until(what: &str, mut condition: impl FnMut() -> bool) {
 pub(crate) struct Node {
     pub(crate) replica: Replica<WordMachine>,
     published: Arc<Mutex<Words>>,
+    pub(crate) held: Arc<Mutex<u64>>,
     runtime: Option<Runtime>,
 }
 
@@ -271,7 +272,7 @@ impl Cluster {
         let own = self.networks.get(&config.node_id).map(|own| own.clone() as Arc<dyn Network>);
         let (network, security) = (own.unwrap_or(self.network.clone()), self.security.clone());
         let machine = WordMachine::default();
-        let published = machine.published.clone();
+        let (published, held) = (machine.published.clone(), machine.held.clone());
         listener.set_nonblocking(true).unwrap();
         let opening = runtime.spawn(async move {
             let listener = Box::new(tokio::net::TcpListener::from_std(listener).unwrap());
@@ -280,7 +281,7 @@ impl Cluster {
         });
         let opened = opening.await.expect("no panic");
         match opened {
-            Ok(replica) => Ok(Node { replica, published, runtime: Some(runtime) }),
+            Ok(replica) => Ok(Node { replica, published, held, runtime: Some(runtime) }),
             Err(error) => {
                 runtime.shutdown_background();
                 Err(error)

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::{FutureExt as _, try_join_all};
 use signpost_raft::codec::COMMAND_BYTES_MAX;
 use signpost_raft::disk::simulated::SimulatedDisk;
 use signpost_raft::replica::ProposeError;
@@ -9,7 +10,7 @@ use signpost_testkit::wait::throughout;
 use tokio::time::{Instant, sleep};
 
 use crate::cluster::{Cluster, leader, soon, until};
-use crate::machine::LONG;
+use crate::machine::{LONG, URGENT};
 
 const ENTRY_BYTES: usize = 16 << 20;
 /// How long the replicas take silence for the sync of such an entry.
@@ -63,26 +64,27 @@ async fn a_read_at_the_leader_outlasts_a_round_that_fails_beside_a_large_entry()
 }
 
 #[tokio::test]
-async fn a_short_command_waits_for_the_long_one_in_the_log_and_overtakes_the_next() {
-    let (cluster, nodes) = Cluster::of([1, 2, 3]).simulated().await;
+async fn short_and_urgent_commands_overtake_a_waiting_long_one_but_do_not_starve_it() {
+    let (_cluster, nodes) = Cluster::patient([1]).simulated().await;
     let lead = leader(&nodes).await;
-    let latency = Duration::from_millis(100);
-    cluster.disks.values().for_each(|disk| disk.set_sync_latency(Some(latency..=latency)));
-    let long = lead.replica.log_counters().last_index + 1;
-    let watching = until("it is applied", || {
-        let last = lead.replica.log_counters().last_index;
-        let is_applied = lead.words().applied >= long;
-        assert!(is_applied || last <= long, "entry {last} is appended before {long} is applied");
-        is_applied
-    });
-    let first = lead.replica.propose(LONG.into(), Some(lead.replica.status().term), soon());
-    let short = async {
-        until("it is appended", || lead.replica.log_counters().last_index >= long).await;
-        lead.propose("short").await
-    };
-    let (first, next, short, ()) = tokio::join!(biased; first, lead.propose(LONG), short, watching);
-    let indexes = [first, short, next].map(|one| one.expect("applied").index);
-    assert_eq!(indexes, [long, long + 1, long + 2]);
+    let (term, last) = (lead.replica.status().term, || lead.replica.log_counters().last_index);
+    let mut proposed = Vec::new();
+    // Each step proposes its words, lets the held entry be applied, and holds the next one.
+    let steps = [&[LONG][..], &[LONG, URGENT, "a"], &[], &["b"], &["c"], &[]];
+    *lead.held.lock() = last() + 1;
+    for (index, words) in (last() + 1..).zip(steps) {
+        for &word in words {
+            let mut proposal = Box::pin(lead.replica.propose(word.into(), Some(term), soon()));
+            assert!(proposal.as_mut().now_or_never().is_none());
+            proposed.push(proposal);
+        }
+        *lead.held.lock() = index;
+        until("it is appended", || last() >= index).await;
+        throughout(Duration::from_millis(50), || async { assert_eq!(last(), index) }).await;
+    }
+    *lead.held.lock() = 0;
+    try_join_all(proposed).await.expect("all are applied");
+    assert_eq!(lead.values(), [LONG, "a", URGENT, "b", LONG, "c"]);
 }
 
 #[tokio::test]

@@ -6,13 +6,14 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use signpost_raft::codec;
-use signpost_raft::machine::{Index, Machine, Section, SectionIter, TakesLong};
+use signpost_raft::machine::{Classifier, CommandClass, Index, Machine, Section, SectionIter};
 
 /// The machine panics when it is to apply this.
 pub(crate) const PANIC: &str = "panic";
 
-/// The machine says that this takes long to apply.
+/// The machine says that these take long to apply.
 pub(crate) const LONG: &str = "long";
+pub(crate) const URGENT: &str = "urgent";
 
 /// Publishing this takes so long that an answer given first would be seen first.
 pub(crate) const SLOW: &str = "slow";
@@ -28,6 +29,8 @@ pub(crate) struct Words {
 pub(crate) struct WordMachine {
     words: BTreeMap<Index, String>,
     pub(crate) published: Arc<Mutex<Words>>,
+    /// The command at this index is not applied until the index changes.
+    pub(crate) held: Arc<Mutex<Index>>,
 }
 
 impl Machine for WordMachine {
@@ -40,8 +43,19 @@ impl Machine for WordMachine {
         self.words.len() as u64
     }
 
-    fn long_commands(&self) -> TakesLong<String> {
-        Arc::new(|word| word == LONG)
+    async fn apply_in_steps(&mut self, index: Index, command: String) -> u64 {
+        while *self.held.lock() == index {
+            tokio::task::yield_now().await;
+        }
+        self.apply(index, command)
+    }
+
+    fn classifier(&self) -> Classifier<String> {
+        Arc::new(|word| match word.as_str() {
+            LONG => CommandClass::Long,
+            URGENT => CommandClass::UrgentLong,
+            _ => CommandClass::Short,
+        })
     }
 
     fn publish(&mut self, applied: Index) {

@@ -1,8 +1,8 @@
-//! Leases are renewed, and their ends are decided, while the leader applies a command with many topics.
+//! Leases are renewed, their ends are decided, and roles are read while the leader applies a command with many topics.
 
 use std::time::Duration;
 
-use signpost_remoting::response;
+use signpost_remoting::{ExtFields, RemotingCommand, request, response};
 use tokio::time::{Instant, sleep};
 
 use super::scene::{ClusterScene, Port, Wires};
@@ -19,6 +19,7 @@ async fn while_applying(name: &str) -> (ClusterScene, Wires) {
     scene.hosts.set(Port::Accepts);
     let mut wires = scene.replicated(&[1, 2, 3], &stock()).await;
     wires.register_ok(&stock()).await;
+    scene.leader().log.add_pair(&scene.leader().service, "pair", true);
     let topics = (0..3_000).map(|number| (format!("t{number}"), queues())).collect();
     let data_version = scene.view().tables.registration(&master("a")).expect("live").data_version;
     let register = Register { topics, data_version, ..stock_master(name, &[]) };
@@ -75,4 +76,13 @@ async fn the_broker_that_is_being_changed_is_neither_unchanged_nor_overdue() {
     assert_eq!(wires.to(1).ask(stock().registration()).await.code, response::SYSTEM_ERROR);
     sleep(2 * TTL).await;
     assert_eq!(scene.leader().log.expiries(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stock_broker_learns_its_role() {
+    let (_scene, mut wires) = while_applying("large").await;
+    let ext = ExtFields::default().with("brokerName", "pair");
+    let ask = RemotingCommand::request(request::CONTROLLER_GET_REPLICA_INFO).with_ext(ext);
+    let answer = wires.to(1).ask(ask).await;
+    assert_eq!(answer.ext.get("masterAddress"), Some("pair-1:10911"), "{answer:?}");
 }
