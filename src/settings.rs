@@ -10,6 +10,7 @@ use std::ffi::{OsStr, OsString};
 use std::iter::successors;
 use std::path::PathBuf;
 
+use clap::builder::{FalseyValueParser, Resettable};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command, CommandFactory as _, FromArgMatches as _};
 use serde::Serialize;
@@ -123,6 +124,8 @@ struct Attempt {
     args: Vec<OsString>,
     /// The subcommand's name, and its subcommand's.
     command_path: Vec<String>,
+    /// What the command line and the environment set, unchecked.
+    given: ArgMatches,
     file: Option<PathBuf>,
     /// What the file sets.
     settings: Vec<Setting>,
@@ -144,8 +147,19 @@ impl Attempt {
         let commands = successors(matches.subcommand(), |(_, below)| below.subcommand());
         let command_path = commands.map(|(name, _)| name.to_owned()).collect();
         let file = matches.try_get_one("config").ok().flatten().cloned();
-        let refused = overruled(&tree, &matches);
-        Ok(Self { args: args.to_vec(), command_path, file, refused, ..Self::default() })
+        let mut refused = overruled(&tree, &matches);
+        // Without a broker, `drain` lists the drains. The settings for new drains do not apply to that.
+        if matches.subcommand_matches("drain").is_some_and(|drain| !drain.contains_id("broker")) {
+            refused.extend(["for", "reason"].map(str::to_owned));
+        }
+        Ok(Self {
+            args: args.to_vec(),
+            command_path,
+            given: matches,
+            file,
+            refused,
+            ..Self::default()
+        })
     }
 
     fn read_file(&mut self) -> Result<(), String> {
@@ -164,6 +178,7 @@ impl Attempt {
     /// All commands, with the values of the environment and of the file.
     fn tree(&self) -> Command {
         let tree = with_environment(Cli::command(), &self.refused);
+        let tree = without_conflicts_if_off(tree, &self.given);
         self.settings.iter().fold(tree, |tree, one| one.apply(tree, &one.commands, &self.refused))
     }
 
@@ -200,7 +215,8 @@ impl Attempt {
             values.push(OptionValue { option: option.to_owned(), value: raw.join(","), from });
         }
         // A tag that is set for `produce` must not make `consume --group` skip the group's other messages.
-        let has_tag = values.iter().any(|of| of.option == "tag" && of.from != Source::CommandLine);
+        let tag = values.iter().find(|of| of.option == "tag" && of.value != "*");
+        let has_tag = tag.is_some_and(|tag| tag.from != Source::CommandLine);
         if has_tag && level.try_contains_id("consumer_group").unwrap_or(false) {
             let why = "the environment or the file sets a tag; with --group, give --tag on the command line ('*' for all)";
             return Err(vec![why.to_owned()].into());
@@ -231,6 +247,17 @@ fn is_off(matches: &ArgMatches, switch: &Arg) -> bool {
     matches!(matches.try_get_one(switch.get_id().as_str()), Ok(Some(false)))
 }
 
+/// Removes the conflicts of switches that are off. clap would treat `--end=false` like `--end`.
+fn without_conflicts_if_off(command: Command, matches: &ArgMatches) -> Command {
+    if let Some((name, below)) = matches.subcommand() {
+        return command.mut_subcommand(name, |next| without_conflicts_if_off(next, below));
+    }
+    command.mut_args(|arg| match is_off(matches, &arg) {
+        true => arg.conflicts_with(Resettable::Reset),
+        false => arg,
+    })
+}
+
 /// The options that conflict with one from a source of higher precedence. clap checks no conflicts of defaults, so it
 /// would let the file's value stand beside such a flag.
 fn overruled(command: &Command, matches: &ArgMatches) -> BTreeSet<String> {
@@ -251,6 +278,8 @@ fn overruled(command: &Command, matches: &ArgMatches) -> BTreeSet<String> {
 fn forgiving(command: Command, judged: &str) -> Command {
     let any = |arg: Arg| match arg.get_id() == judged || !arg.get_action().takes_values() {
         true => arg,
+        // A switch stays a `bool`, for `is_off`.
+        false if arg.is_require_equals_set() => arg.value_parser(FalseyValueParser::new()),
         false => arg.value_parser(clap::value_parser!(OsString)),
     };
     let command = command.ignore_errors(true).mut_args(any);

@@ -75,14 +75,18 @@ fn a_flag_wins_over_a_conflicting_option_of_the_file() {
         ("[access.add]\nnetwork = '10.0.0.0/8'", "access add x --role admin --mint token", 0),
         ("[topic.create]\nbrokers = 'a'", "topic create t --cluster C", 0),
         ("reason = 'x'\nfor = '1h'", "drain a --end", 0),
+        ("reason = 'x'\nfor = '1h'", "drain a --end=false", 2),
+        ("reason = 'x'\nfor = '1h'", "drain a --end=false --for 2h", 1),
+        ("reason = 'x'\nfor = '1h'", "drain", 0),
+        ("tag = '*'", "consume t --group g", 1),
         ("tag = 'a'", "consume t --group g --tag b", 0),
         ("tag = 'a'", "consume t", 1),
     ] {
         let values = read(&words_with(line, &file(text))).expect(line).values;
         assert_eq!(values.iter().filter(|one| one.from == Source::File).count(), taken, "{line}");
     }
-    let refused = with_file("tag = 'a'", "consume t --group g").unwrap_err().to_string();
-    assert!(refused.contains("give --tag on the command line"), "{refused}");
+    refused("tag = 'a'", "consume t --group g", &["give --tag on the command line"]);
+    refused("", "drain a --end --for 2h", &["cannot be used with"]);
 }
 
 #[test]
