@@ -13,6 +13,7 @@ use signpost_client::TopicChange;
 use signpost_client::types::TopicConfig;
 use signpost_remoting::message::{DEFAULT_TOPIC, REGISTRATION_TOPICS_MAX, RETRY_PREFIX};
 use signpost_remoting::perm;
+use signpost_remoting::send::TOPIC_LIMIT;
 use tokio::sync::mpsc;
 
 use crate::config::BrokerConfig;
@@ -193,7 +194,7 @@ impl TopicFile {
         let limit = self.limit;
         let decide = |table: &TopicTable| match (decide(table)?, table.topics.get(name)) {
             (Some(_), None) if table.topics.len() >= limit => {
-                let text = format!("topic[{name}] not made: there are {limit} topics, the limit");
+                let text = format!("topic[{name}] not made: there are {limit} {TOPIC_LIMIT}");
                 Err(Refused::system(text))
             }
             (decided, known) => Ok(decided.or(known.cloned())),

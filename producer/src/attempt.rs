@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use signpost_remoting::send::{SendHeader, SendResponse, UNKNOWN_QUEUE};
+use signpost_remoting::send::{SendHeader, SendResponse, TOPIC_LIMIT, UNKNOWN_QUEUE};
 use signpost_remoting::{RemotingCommand, request, response};
 use tokio::time::Instant;
 
@@ -122,6 +122,7 @@ pub(crate) fn may_have_stored(cause: &Cause) -> bool {
     match cause {
         Cause::Transport { error, .. } => !error.is_definite(),
         Cause::Broker { remark, .. } if remark.starts_with(UNKNOWN_QUEUE) => false,
+        Cause::Broker { remark, .. } if remark.ends_with(TOPIC_LIMIT) => false,
         Cause::Broker { code, .. } => !is_before_storing(*code),
         // The response code says that the message is stored. A retry would store it twice, so there is none.
         Cause::Answer { .. } => true,

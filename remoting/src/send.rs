@@ -7,6 +7,8 @@ use crate::{ExtFields, request};
 
 /// The start of the remark that refuses a send to an unknown queue. RocketMQ 4 has no specific response code for that.
 pub const UNKNOWN_QUEUE: &str = "request queueId";
+/// The end of the remark with which the embedded broker refuses to create a topic because it has too many.
+pub const TOPIC_LIMIT: &str = "topics, the limit";
 
 /// Declares [`SendHeader`]. Each field has its long name, its one-letter name, and the function that reads it.
 macro_rules! send_header {

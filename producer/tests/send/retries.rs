@@ -79,18 +79,21 @@ async fn a_one_way_send_is_tried_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_queue_that_is_refused_until_the_deadline_is_a_definite_failure_with_the_reason() {
+async fn a_send_that_is_refused_until_the_deadline_is_a_definite_failure_with_the_reason() {
     let mut config = ProducerConfig { retries: 100, ..ProducerConfig::default() };
     // This broker needs no socket, so time can be paused. Its third refusal comes 150 ms before the deadline.
     config.brokers.dial = Arc::new(|address| {
         let (near, far) = tokio::io::duplex(4096);
         let mut frames = Framed::new(far, FrameCodec::default());
         tokio::spawn(async move {
+            let mut first = Some("topic[T] not made: there are 9 topics, the limit");
             while let Some(Ok(asked)) = frames.next().await {
+                let mut remark = "request queueId[3] is illegal";
                 if asked.code == request::SEND_MESSAGE_V2 {
+                    remark = first.take().unwrap_or(remark);
                     sleep(Duration::from_millis(950)).await;
                 }
-                let refusal = RemotingCommand::error(1, "request queueId[3] is illegal");
+                let refusal = RemotingCommand::error(1, remark);
                 frames.send(RemotingCommand { opaque: asked.opaque, ..refusal }).await.unwrap();
             }
         });
