@@ -124,7 +124,8 @@ pub(crate) fn table(
         let count = |check: &&str| ((*check).to_owned(), judged.get(check).copied().unwrap_or(0));
         let made = checks.iter().filter(|check| !not_made.contains_key(*check));
         let judged: BTreeMap<String, u64> = made.map(count).collect();
-        let violations = found.iter().filter(|one| checks.contains(&&*one.check)).count() as u64;
+        let found = found.iter().filter(|one| checks.contains(&&*one.check));
+        let violations = found.map(|one| one.sums_up.unwrap_or(1) as u64).sum();
         let not_made = not_made.get(checks[0]).filter(|_| judged.is_empty()).cloned();
         let [number, says, of] = [number, says, of].map(str::to_owned);
         Claim { number, says, judged, of, violations, not_made }
@@ -153,19 +154,21 @@ pub(crate) fn total<'c>(claims: impl Iterator<Item = &'c Claim>) -> Vec<Claim> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::checks::findings::{CheckResults, Judged};
 
     #[test]
     fn all_ten_are_there_and_a_claim_is_not_made_only_when_none_of_its_checks_was() {
         let judged = BTreeMap::from([("digests", 7), ("order", 3), ("sends", 2)]);
         let not_made = ["agreement", "answers", "durability"].map(|check| (check, "x".to_owned()));
-        let found = [Violation::new("order", "y")];
-        let table = table(&CLAIMS, &judged, &found, &not_made.into());
+        let mut found = CheckResults::default();
+        found.add("order", Judged { violations: vec!["y".into(); 20], judged: 3 });
+        let table = table(&CLAIMS, &judged, &found.violations, &not_made.into());
         let numbers: Vec<&str> = table.iter().map(|claim| claim.number.as_str()).collect();
         assert_eq!(numbers.join(" "), "1 2 3 4 5 6 7 8 9 10 – – – –");
         let of = |number: usize| &table[number - 1];
         assert_eq!(of(9).judged, BTreeMap::from([("digests".to_owned(), 7)]));
         assert_eq!((of(9).not_made.as_deref(), of(4).not_made.as_deref()), (None, Some("x")));
-        assert_eq!((of(2).violations, of(6).violations, of(9).violations), (1, 1, 0));
+        assert_eq!((of(2).violations, of(6).violations, of(9).violations), (20, 20, 0));
 
         let twice = total(table.iter().chain(&table));
         assert_eq!(twice[8].judged["digests"], 14);

@@ -38,7 +38,8 @@ impl Summary {
     #[must_use]
     pub fn new(runs: Vec<FinishedRun>, required: &[Required]) -> Summary {
         let judgements = || runs.iter().map(|run| &run.judgement);
-        let coverage = Counters::total(judgements().map(|one| &one.coverage));
+        let mut coverage = Counters::total(judgements().map(|one| &one.coverage));
+        coverage.add("runs", runs.len() as u64);
         let shortfalls = coverage.shortfalls(required);
         let violations: Vec<_> = judgements().flat_map(|one| one.violations.clone()).collect();
         let mut doubts: Vec<_> = judgements().flat_map(|one| one.doubts.clone()).collect();
@@ -208,7 +209,7 @@ mod tests {
 
     #[test]
     fn only_runs_that_all_pass_and_cover_enough_pass_together() {
-        let required = [("faults", 10)];
+        let required = [("faults", 10), ("runs", 2)];
         let verdict = |runs: Vec<FinishedRun>| Summary::new(runs, &required).verdict;
         let pass = || came(Verdict::Pass, 5);
         assert_eq!(verdict(vec![pass(), pass()]), Verdict::Pass);
@@ -218,7 +219,9 @@ mod tests {
         assert_eq!(verdict(both), Verdict::Violation);
         assert_eq!(Summary::new(Vec::new(), &[]).verdict, Verdict::Unknown);
         let text = Summary::new(vec![came(Verdict::Violation, 9)], &required).text();
-        for said in ["too little: faults: 9", "VIOLATION in one (order): what", "--seed 7"] {
+        for said in
+            ["too little: faults: 9", "runs: 1", "VIOLATION in one (order): what", "--seed 7"]
+        {
             assert!(text.contains(said), "{text}");
         }
     }

@@ -130,7 +130,8 @@ async fn run_series(options: &ChaosArgs, format: Format) -> Result<u8, Failure> 
         ));
     };
     let runs = series::run(planned, &place, &stop, told).await?;
-    let summary = Summary::new(runs, &[]);
+    // A series that was stopped before its last run has not passed.
+    let summary = Summary::new(runs, &[("runs", count as u64)]);
     let given = std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned());
     let command = format!("signpost {}", signpost_local::process::shell_line(given));
     std::fs::write(&options.report, report::summary(&summary, &command))?;

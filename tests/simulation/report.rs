@@ -39,7 +39,7 @@ impl fmt::Display for Report {
             write!(formatter, " {name} {times},")?;
         }
         write!(formatter, " history {fingerprint}")?;
-        for Violation { check, text } in violations {
+        for Violation { check, text, .. } in violations {
             write!(formatter, "\n  VIOLATION ({check}): {text}")?;
         }
         if !violations.is_empty() {

@@ -205,7 +205,7 @@ fn planted() -> Result<(), String> {
         let reports =
             each_in_its_process(1..201, &environment, |report| by_checker(report).is_none());
         let found = reports.iter().find_map(|report| Some((report.seed, by_checker(report)?)));
-        let Some((seed, Violation { check, text })) = found else {
+        let Some((seed, Violation { check, text, .. })) = found else {
             return Err(format!("{} was not found in {} seeds", bug.name(), reports.len()));
         };
         println!("{} found by seed {seed}: {check} says {text}", bug.name());

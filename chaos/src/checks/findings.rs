@@ -14,13 +14,16 @@ pub struct Violation {
     pub check: String,
     /// What was found.
     pub text: String,
+    /// For the line that sums up the rest of a kind: how many violations it stands for.
+    #[serde(skip)]
+    pub(crate) sums_up: Option<usize>,
 }
 
 impl Violation {
     /// Found by this checker.
     #[must_use]
     pub fn new(check: &str, text: impl Into<String>) -> Violation {
-        Violation { check: check.to_owned(), text: text.into() }
+        Violation { check: check.to_owned(), text: text.into(), sums_up: None }
     }
 }
 
@@ -46,13 +49,14 @@ pub struct CheckResults {
 
 impl CheckResults {
     /// Adds what a check has found, and how often it had something to judge.
-    pub fn add(&mut self, check: &'static str, Judged { mut violations, judged }: Judged) {
+    pub fn add(&mut self, check: &'static str, Judged { violations, judged }: Judged) {
         self.judged.insert(check, judged);
-        if violations.len() > TOLD_MAX {
-            let more = violations.drain(TOLD_MAX..).count();
-            violations.push(format!("{more} more of this kind"));
+        let mut found = violations.into_iter().map(|text| Violation::new(check, text));
+        self.violations.extend(found.by_ref().take(TOLD_MAX));
+        if let more @ 1.. = found.len() {
+            let rest = Violation::new(check, format!("{more} more of this kind"));
+            self.violations.push(Violation { sums_up: Some(more), ..rest });
         }
-        self.violations.extend(violations.into_iter().map(|text| Violation::new(check, text)));
     }
 
     /// Notes why a check cannot be trusted to have held.
