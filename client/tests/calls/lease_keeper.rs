@@ -219,7 +219,7 @@ async fn a_change_waits_no_longer_than_for_the_request_in_flight() {
     until(&keeper, |status| status.settled).await;
     assert!(started.elapsed() < Duration::from_millis(50), "{:?}", started.elapsed());
     assert_eq!(fake.state().tables.topics().len(), 50);
-    assert!(fake.count(&Method::PATCH, "/topics") <= 50);
+    assert!(fake.count(&Method::PATCH, "/topics") <= 2, "waiting changes share a request");
 }
 
 #[tokio::test(start_paused = true)]

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read as _};
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
+use std::path::Path;
 use std::sync::Arc;
 
 use parking_lot::{Mutex, MutexGuard};
@@ -80,8 +81,8 @@ impl SimDisk {
     pub(super) fn wipe(&self, directory: &str) {
         let mut state = self.state();
         state.names.retain(|name, _| !name.0.starts_with(directory));
-        state.directories.retain(|name| !name.starts_with(directory));
-        state.small.retain(|name, _| !name.starts_with(directory));
+        state.directories.retain(|name| !Path::new(name).starts_with(directory));
+        state.small.retain(|name, _| !Path::new(name).starts_with(directory));
     }
 
     /// The power goes: of each sector that was not synced the old or the new content is left, as
@@ -194,10 +195,10 @@ impl Disk for SimDisk {
     fn remove_directory(&self, directory: &str) -> io::Result<()> {
         let mut state = self.state();
         state.step()?;
-        if state.names.keys().any(|name| name.0.starts_with(directory)) {
+        if state.names.keys().any(|name| Path::new(&name.0).starts_with(directory)) {
             return Err(io::ErrorKind::DirectoryNotEmpty.into());
         }
-        state.directories.retain(|name| !name.starts_with(directory));
+        state.directories.retain(|name| !Path::new(name).starts_with(directory));
         Ok(())
     }
 
