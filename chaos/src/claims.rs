@@ -125,7 +125,7 @@ pub(crate) fn table(
         let made = checks.iter().filter(|check| !not_made.contains_key(*check));
         let judged: BTreeMap<String, u64> = made.map(count).collect();
         let found = found.iter().filter(|one| checks.contains(&&*one.check));
-        let violations = found.map(|one| one.sums_up.unwrap_or(1) as u64).sum();
+        let violations = found.map(|one| one.omitted.unwrap_or(1) as u64).sum();
         let not_made = not_made.get(checks[0]).filter(|_| judged.is_empty()).cloned();
         let [number, says, of] = [number, says, of].map(str::to_owned);
         Claim { number, says, judged, of, violations, not_made }

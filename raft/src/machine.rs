@@ -29,7 +29,7 @@ pub const SECTION_BYTES_MAX: usize = 8 * 1024 * 1024;
 pub enum CommandClass {
     /// It is applied quickly, in a batch with others.
     Short,
-    /// A long command that overtakes the other long ones. An endless stream of these would starve them.
+    /// It is long, but overtakes waiting `Long` commands. Urgent commands must be rare, or those would starve.
     UrgentLong,
     /// It takes long to apply. The leader holds later commands back until it is applied, for five seconds at most.
     Long,

@@ -14,16 +14,16 @@ pub struct Violation {
     pub check: String,
     /// What was found.
     pub text: String,
-    /// For the line that sums up the rest of a kind: how many violations it stands for.
+    /// The line "N more of this kind" stores N here.
     #[serde(skip)]
-    pub(crate) sums_up: Option<usize>,
+    pub(crate) omitted: Option<usize>,
 }
 
 impl Violation {
     /// Found by this checker.
     #[must_use]
     pub fn new(check: &str, text: impl Into<String>) -> Violation {
-        Violation { check: check.to_owned(), text: text.into(), sums_up: None }
+        Violation { check: check.to_owned(), text: text.into(), omitted: None }
     }
 }
 
@@ -55,7 +55,7 @@ impl CheckResults {
         self.violations.extend(found.by_ref().take(TOLD_MAX));
         if let more @ 1.. = found.len() {
             let rest = Violation::new(check, format!("{more} more of this kind"));
-            self.violations.push(Violation { sums_up: Some(more), ..rest });
+            self.violations.push(Violation { omitted: Some(more), ..rest });
         }
     }
 

@@ -4,7 +4,7 @@
 //! round's index, and answers from the published tables. A local read answers from the tables as they are. Both may ask
 //! for a `min_index`, and a read of routes may wait for a change.
 //!
-//! A linearizable read of routes, KV entries, clusters or a group's roles need not wait until a command with many
+//! A linearizable read of routes, KV entries, clusters or a stock broker's role need not wait until a command with many
 //! topics is fully applied. It uses early tables (`routes::early`), which show the command's result
 //! for the requested topics.
 //!

@@ -9,7 +9,7 @@ use signpost_raft::machine::CommandClass::{self, Long, Short, UrgentLong};
 use signpost_raft::machine::Index;
 
 use super::command::RouteCommand;
-use super::group::GroupChange;
+use super::group::GroupChange::{Elect, Join};
 use super::row::Name;
 use super::tables::RouteTables;
 
@@ -57,30 +57,31 @@ impl RouteTables {
     /// Says whether this command would take long to apply to these tables. The leader then holds later
     /// commands back, because early tables help only while no later command is committed.
     ///
-    /// Expiries and elections are urgent, because producers send to a dead broker until they are applied.
+    /// Commands that may replace a master are urgent, because the group takes no messages until then. An expiry is not:
+    /// it could overtake the registration of its broker's next process.
     pub(crate) fn class_of(&self, command: &RouteCommand) -> CommandClass {
-        let (topics, class) = match command {
+        let topics = match command {
             RouteCommand::By { command, .. } => return self.class_of(command),
             RouteCommand::Register(register) if register.base.is_none() => {
-                (register.topics.len().max(self.topics_of_len(&register.key.name)), Long)
+                register.topics.len().max(self.topics_of_len(&register.key.name))
             }
-            RouteCommand::Register(change) => (change.topics.len() + change.gone.len(), Long),
-            RouteCommand::Patch(patch) => (patch.topics.len(), Long),
-            RouteCommand::SetWritePermission { broker_name: name, .. } => {
-                (self.topics_of_len(name), Long)
-            }
-            RouteCommand::Unregister(unregister) => {
-                (self.topics_of_len(&unregister.key.name), Long)
-            }
+            RouteCommand::Register(change) => change.topics.len() + change.gone.len(),
+            RouteCommand::Patch(patch) => patch.topics.len(),
+            RouteCommand::Unregister(unregister) => self.topics_of_len(&unregister.key.name),
             RouteCommand::Expire(expire) | RouteCommand::ExpireAt { expire, .. } => {
-                (self.topics_of_len(&expire.key.name), UrgentLong)
+                self.topics_of_len(&expire.key.name)
             }
-            RouteCommand::ChangeGroup { name, change: GroupChange::Elect { .. }, .. } => {
-                (self.topics_of_len(name), UrgentLong)
+            RouteCommand::SetWritePermission { broker_name: name, .. }
+            | RouteCommand::ChangeGroup { name, change: Elect { .. } | Join { .. }, .. } => {
+                self.topics_of_len(name)
             }
-            _ => return Short,
+            _ => 0,
         };
-        if topics > LONG_TOPICS { class } else { Short }
+        match command {
+            _ if topics <= LONG_TOPICS => Short,
+            RouteCommand::ChangeGroup { .. } => UrgentLong,
+            _ => Long,
+        }
     }
 }
 
@@ -89,7 +90,7 @@ mod tests {
     use super::*;
     use crate::fake_log::{by, expiry, master, put_kv, registration, unregistration};
     use crate::routes::command::Identity;
-    use crate::routes::group::ElectionCause;
+    use crate::routes::group::{ElectionCause, GroupChange};
 
     #[test]
     fn commands_take_long_if_their_broker_has_many_topics() {
@@ -107,11 +108,12 @@ mod tests {
                 name: name.into(),
                 change,
             };
-            let elect = GroupChange::Elect { id: 1, former_epoch: 1, cause: ElectionCause::Silent };
+            let elect = Elect { id: 1, former_epoch: 1, cause: ElectionCause::Silent };
             for (command, class) in [
                 (by(Identity::Anonymous, unregistration(master(name))), Long),
                 (RouteCommand::Register(registration(name, 2, &[])), Long),
-                (expiry(master(name), index), UrgentLong),
+                (expiry(master(name), index), Long),
+                (of_group(Join { id: 1, address: "b:1".into() }), UrgentLong),
                 (of_group(elect), UrgentLong),
                 (of_group(GroupChange::Prefer(None)), Short),
                 (put_kv("n", "k", "v"), Short),

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use serde_json::json;
+use signpost_namesrv::fake_log::Rounds;
 use signpost_namesrv::http::{AdminToken, Storage, router_with_storage};
 use signpost_raft::replica::LogCounters;
 
@@ -97,7 +98,8 @@ async fn probes_tell_why_not() {
     let ready = json!({"ok":true,"reasons":[]});
     assert_eq!(api.get("/livez").await.json(), ready);
     assert_eq!(api.get("/readyz").await.json(), ready);
-    assert_eq!(api.get("/readyz?quorum").await.json(), ready);
+    api.log.set_rounds(Rounds::OnlyEarly);
+    assert_eq!(api.get("/readyz?quorum").await.json(), ready, "also while many topics are applied");
     api.log.set_status(|status| status.non_members = vec![2, 3]);
     assert_eq!(api.get("/readyz").await.json(), ready, "these peers have become members");
     api.log.set_status(|status| status.members.truncate(1));

@@ -64,7 +64,7 @@ async fn a_read_at_the_leader_outlasts_a_round_that_fails_beside_a_large_entry()
 }
 
 #[tokio::test]
-async fn short_and_urgent_commands_overtake_a_waiting_long_one_but_do_not_starve_it() {
+async fn short_and_urgent_commands_overtake_a_waiting_long_one_and_short_ones_do_not_starve_it() {
     let (_cluster, nodes) = Cluster::patient([1]).simulated().await;
     let lead = leader(&nodes).await;
     let (term, last) = (lead.replica.status().term, || lead.replica.log_counters().last_index);

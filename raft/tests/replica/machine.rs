@@ -29,7 +29,7 @@ pub(crate) struct Words {
 pub(crate) struct WordMachine {
     words: BTreeMap<Index, String>,
     pub(crate) published: Arc<Mutex<Words>>,
-    /// The command at this index is not applied until the index changes.
+    /// The command at this index waits until the test sets another value. 0 holds nothing.
     pub(crate) held: Arc<Mutex<Index>>,
 }
 
@@ -45,6 +45,7 @@ impl Machine for WordMachine {
 
     async fn apply_in_steps(&mut self, index: Index, command: String) -> u64 {
         while *self.held.lock() == index {
+            std::thread::sleep(std::time::Duration::from_millis(1));
             tokio::task::yield_now().await;
         }
         self.apply(index, command)

@@ -77,10 +77,10 @@ impl SimDisk {
         Self(Arc::new(Mutex::new(self.state().clone())))
     }
 
-    /// Forgets everything in directories that begin so, and such small files.
+    /// Forgets a directory with everything below it, or a small file.
     pub(super) fn wipe(&self, directory: &str) {
         let mut state = self.state();
-        state.names.retain(|name, _| !name.0.starts_with(directory));
+        state.names.retain(|name, _| !Path::new(&name.0).starts_with(directory));
         state.directories.retain(|name| !Path::new(name).starts_with(directory));
         state.small.retain(|name, _| !Path::new(name).starts_with(directory));
     }
