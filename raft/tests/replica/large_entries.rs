@@ -84,7 +84,7 @@ async fn short_and_urgent_commands_overtake_a_waiting_long_one_and_short_ones_do
     }
     *lead.held.lock() = 0;
     try_join_all(proposed).await.expect("all are applied");
-    assert_eq!(lead.values(), [LONG, "a", URGENT, "b", LONG, "c"]);
+    assert_eq!(lead.values(), ["before", LONG, "a", URGENT, "b", LONG, "c"]);
 }
 
 #[tokio::test]

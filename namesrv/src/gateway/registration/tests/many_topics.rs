@@ -6,6 +6,7 @@ use signpost_remoting::{ExtFields, RemotingCommand, request, response};
 use tokio::time::{Instant, sleep};
 
 use super::scene::{ClusterScene, Port, Wires};
+use crate::access::ACCESS_VERSION;
 use crate::fake_log::stock_broker::stock;
 use crate::fake_log::{master, queues, stock_master};
 use crate::routes::command::{Register, RouteCommand};
@@ -19,6 +20,7 @@ async fn while_applying(name: &str) -> (ClusterScene, Wires) {
     scene.hosts.set(Port::Accepts);
     let mut wires = scene.replicated(&[1, 2, 3], &stock()).await;
     wires.register_ok(&stock()).await;
+    scene.leader().log.apply(RouteCommand::SetClusterVersion(ACCESS_VERSION));
     scene.leader().log.add_pair(&scene.leader().service, "pair", true);
     let topics = (0..3_000).map(|number| (format!("t{number}"), queues())).collect();
     let data_version = scene.view().tables.registration(&master("a")).expect("live").data_version;
