@@ -252,7 +252,8 @@ impl FakeLog {
 
     /// How many of them are expiries.
     pub fn expiries(&self) -> usize {
-        self.proposed().iter().filter(|command| matches!(command, RouteCommand::Expire(_))).count()
+        use RouteCommand::{Expire, ExpireAt};
+        self.proposed().iter().filter(|one| matches!(one, Expire(_) | ExpireAt { .. })).count()
     }
 
     pub fn last_index(&self) -> Index {
