@@ -221,7 +221,10 @@ async fn heal(testbed: &Testbed, when: &str, run: &mut Run) -> Result<(), Error>
     testbed.heal().await?;
     // A cluster that does not recover is a finding, so the run goes on to its report.
     let finding = |why| Violation::new("convergence", format!("{when}: {why}"));
-    run.doubts.extend(members::finish_changes(testbed).await.err().map(finding));
+    if let Err(why) = members::finish_changes(testbed).await {
+        run.doubts.push(finding(why));
+        members::give_up_joins(testbed).await;
+    }
     for node in testbed.cluster.nodes() {
         let ready = testbed.cluster.local.until_ready(node, READY_TIMEOUT).await;
         run.violations.extend(ready.err().map(finding));

@@ -47,6 +47,14 @@ impl Cluster {
         }
     }
 
+    /// Kills the members that a failed disk fault has left behind. After their next start, a crash counts again.
+    pub(crate) async fn end_disk_faults(&self) {
+        for id in self.members_where(|replica| replica.ends_allowed > 0) {
+            self.kill(id).await;
+            self.expected(id, |replica| replica.ends_allowed = 0);
+        }
+    }
+
     fn record_crash(&self, process: &Process, end: &str) {
         let (name, log) = (process.name(), process.log_tail());
         let may_end = |replica: &Expected| replica.removed || replica.ends_allowed > 0;
@@ -114,6 +122,9 @@ mod tests {
         assert!(crashes.pop().is_some_and(|last| last.contains("namesrv-3.log has a panic")));
         let names: Vec<_> = crashes.iter().filter_map(|text| text.split(' ').next()).collect();
         assert_eq!(names, ["namesrv-1", "namesrv-3", "broker-a"]);
+
+        cluster.end_disk_faults().await;
+        assert!(cluster.crashes_and_panics()?.concat().contains("namesrv-2.log has a panic"));
         Ok(())
     }
 }

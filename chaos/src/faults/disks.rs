@@ -101,6 +101,8 @@ pub(super) async fn damage(fault: &ActiveFault<'_>) -> Result<(), Error> {
     members::refill(testbed).await?;
     let (_, node, _) = fault.targets()?;
     cluster.expected(node, |replica| replica.ends_allowed += 1);
+    // Even if this fault fails halfway, a damaged replica is not expected to recover.
+    scopeguard::defer!(cluster.expected(node, |replica| replica.removed = true));
     cluster.kill(node).await;
     let dir = cluster.local.data_dir(node).join("raft");
     let damaged = tokio::task::spawn_blocking(move || overwrite(&dir, choice)).await;

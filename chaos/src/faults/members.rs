@@ -119,6 +119,18 @@ pub(crate) async fn finish_changes(testbed: &Testbed) -> Result<(), Error> {
     Ok(())
 }
 
+/// Gives up the replicas that could not be made voters, so that nobody waits for them to be ready.
+pub(crate) async fn give_up_joins(testbed: &Testbed) {
+    let Some(members) = members(testbed).await else { return };
+    for id in testbed.cluster.nodes().into_iter().filter(|id| !is_voter(&members, *id)) {
+        testbed.cluster.expected(id, |replica| replica.removed = true);
+    }
+}
+
+fn is_voter(members: &[Member], id: NodeId) -> bool {
+    members.iter().any(|one| one.id == id && one.role == "voter")
+}
+
 /// The members, as the leader knows them. A replica that is to be removed may still lead.
 async fn members(testbed: &Testbed) -> Option<Vec<Member>> {
     let mut statuses = testbed.cluster.local.statuses().await;
@@ -156,7 +168,7 @@ async fn until(testbed: &Testbed, step: &Step) -> Result<(), Error> {
         last = failure.map_or(last, |error| error.to_string());
         let is_done = |members: Vec<Member>| match step {
             Step::Add(id, _) => members.iter().any(|one| one.id == *id),
-            Step::Promote(id) => members.iter().any(|one| one.id == *id && one.role == "voter"),
+            Step::Promote(id) => is_voter(&members, *id),
             Step::Remove(id) => members.iter().all(|one| one.id != *id),
         };
         if members(testbed).await.is_some_and(is_done) {

@@ -102,6 +102,7 @@ impl Testbed {
     /// Ends all faults that may remain: repairs all links, resumes and starts all processes.
     pub(crate) async fn heal(&self) -> Result<(), Error> {
         self.repair_links().await?;
+        self.cluster.end_disk_faults().await;
         for node in self.cluster.nodes() {
             self.cluster.local.resume(node)?;
             self.cluster.start_replica(node, None).await?;
