@@ -80,6 +80,15 @@ impl Route {
     pub fn master_of(&self, broker: &str) -> Option<&str> {
         self.broker_datas.iter().find(|known| known.broker_name == broker)?.master()
     }
+
+    /// The queues that consumers read, as broker name and queue id, also those of a broker without a master.
+    /// A stock broker can register billions, so only the first `most` of each broker are listed.
+    pub fn readable_queues(&self, most: u32) -> impl Iterator<Item = (&str, u32)> {
+        const READ: u32 = 4;
+        self.queue_datas.iter().filter(|data| data.perm & READ != 0).flat_map(move |data| {
+            (0..data.read_queue_nums.min(most)).map(|id| (&*data.broker_name, id))
+        })
+    }
 }
 
 /// Answer to `GET /v1/routes?topics=…`. All routes are read at one log index.

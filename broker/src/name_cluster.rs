@@ -17,7 +17,8 @@ use parking_lot::{Mutex, RwLock};
 use signpost_client::types::{PENDING_TOPICS, TopicTodo, TopicTodos};
 use signpost_client::{Client, LeaseStatus, ReadMode};
 use signpost_remoting::body::QueueRef;
-use signpost_remoting::{perm, response};
+use signpost_remoting::message::QUEUES_MAX;
+use signpost_remoting::response;
 use tokio::sync::{Mutex as AsyncMutex, MutexGuard, watch};
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -175,13 +176,10 @@ impl NameCluster {
     /// The queues of a topic that consumers read, on all brokers; None if there was no answer.
     pub(crate) async fn read_queues(&self, topic: &str) -> Option<Vec<QueueRef>> {
         let route = self.client.route(topic, ReadMode::Local).await.ok()?.value?;
-        let queues = route.queue_datas.into_iter().flat_map(|data| {
-            let readable = if data.perm & perm::READ == 0 { 0 } else { data.read_queue_nums };
-            (0..readable.cast_signed()).map(move |queue_id| QueueRef {
-                broker_name: data.broker_name.clone(),
-                queue_id,
-                topic: topic.to_owned(),
-            })
+        let queues = route.readable_queues(QUEUES_MAX).map(|(broker, id)| QueueRef {
+            broker_name: broker.to_owned(),
+            queue_id: id.cast_signed(),
+            topic: topic.to_owned(),
         });
         Some(queues.collect())
     }

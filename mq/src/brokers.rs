@@ -234,12 +234,7 @@ impl QueueCalls<'_> {
             max_msg_bytes: Some(number(most.bytes)),
             broker_name: Some(self.queue.broker_name.clone()),
         };
-        let expected = [
-            response::SUCCESS,
-            response::PULL_NOT_FOUND,
-            response::PULL_RETRY_IMMEDIATELY,
-            response::PULL_OFFSET_MOVED,
-        ];
+        let expected = response::PULLED;
         let request = command(request::PULL_MESSAGE, header.to_ext());
         let more_time = if hold.is_zero() { hold } else { hold + HOLD_SLACK };
         let answer = self.brokers.call_for(&self.address, request, more_time, &expected).await?;

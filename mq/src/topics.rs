@@ -139,14 +139,10 @@ fn reached_all(changed: TopicChanged) -> Result<(), Error> {
 /// The readable queues of a route. As with stock consumers, those of a broker without a master count too, or the
 /// members of a group would share out different lists (RocketMQ `topicRouteData2TopicSubscribeInfo`).
 pub(crate) fn readable(topic: &str, route: &Route) -> Vec<MessageQueue> {
-    let brokers = route.queue_datas.iter().filter(|data| data.perm & READ != 0);
-    let queues = brokers.flat_map(|data| {
-        // The limit bounds what a wrong route can make us allocate.
-        (0..data.read_queue_nums.min(QUEUES_MAX)).map(|queue_id| MessageQueue {
-            topic: topic.to_owned(),
-            broker_name: data.broker_name.clone(),
-            queue_id,
-        })
+    let queues = route.readable_queues(QUEUES_MAX).map(|(broker, queue_id)| MessageQueue {
+        topic: topic.to_owned(),
+        broker_name: broker.to_owned(),
+        queue_id,
     });
     queues.collect()
 }

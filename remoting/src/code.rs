@@ -272,6 +272,9 @@ pub mod response {
     pub const PULL_RETRY_IMMEDIATELY: i32 = 20;
     /// The offset is outside the queue; the right one is given.
     pub const PULL_OFFSET_MOVED: i32 = 21;
+    /// The answers to a pull that are no errors.
+    pub const PULLED: [i32; 4] =
+        [SUCCESS, PULL_NOT_FOUND, PULL_RETRY_IMMEDIATELY, PULL_OFFSET_MOVED];
     /// Nothing is stored under what was asked for.
     pub const QUERY_NOT_FOUND: i32 = 22;
     /// The subscription expression cannot be read.

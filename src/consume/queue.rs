@@ -17,10 +17,8 @@ use signpost_remoting::body::heartbeat::{SUBSCRIBE_ALL, TAG};
 use signpost_remoting::broker::OffsetResponseHeader;
 use signpost_remoting::message::{QUEUES_MAX, StoredMessage, TOOLS_GROUP, properties, unix_ms};
 use signpost_remoting::pull::{PullHeader, PullResponse, sys_flag};
-use signpost_remoting::response::{
-    PULL_NOT_FOUND, PULL_OFFSET_MOVED, PULL_RETRY_IMMEDIATELY, SUCCESS,
-};
-use signpost_remoting::{Client, ExtFields, RemotingCommand, perm, request};
+use signpost_remoting::response::{PULLED, SUCCESS};
+use signpost_remoting::{Client, ExtFields, RemotingCommand, request};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -52,16 +50,11 @@ pub(super) struct Queue {
 
 /// The readable queues. Those of a broker without a master count too, so that it is not left out silently.
 pub(super) fn readable(topic: &str, route: &Route) -> Vec<Queue> {
-    let mut queues = Vec::new();
-    for data in route.queue_datas.iter().filter(|data| data.perm & perm::READ != 0) {
-        queues.extend((0..data.read_queue_nums.min(QUEUES_MAX)).map(|id| Queue {
-            topic: topic.to_owned(),
-            broker: data.broker_name.clone(),
-            address: route.master_of(&data.broker_name).map(str::to_owned),
-            id,
-        }));
-    }
-    queues
+    let queues = route.readable_queues(QUEUES_MAX).map(|(broker, id)| {
+        let address = route.master_of(broker).map(str::to_owned);
+        Queue { topic: topic.to_owned(), broker: broker.to_owned(), address, id }
+    });
+    queues.collect()
 }
 
 /// What is known of the master of a broker that is followed.
@@ -204,13 +197,12 @@ impl QueueReader {
             ..PullHeader::default()
         };
         let command = RemotingCommand::request(request::PULL_MESSAGE).with_ext(header.to_ext());
-        let expected = [SUCCESS, PULL_NOT_FOUND, PULL_RETRY_IMMEDIATELY, PULL_OFFSET_MOVED];
         let read = |answer: RemotingCommand| {
             let body = if answer.code == SUCCESS { answer.body } else { Default::default() };
             let next = PullResponse::from_ext(&answer.ext)?.next_begin_offset;
             Ok((StoredMessage::decode_all(body)?, next))
         };
-        self.ask(queue, command, &expected, read).await
+        self.ask(queue, command, &PULLED, read).await
     }
 
     /// The offset of a place in the queue. For a time it may be that of the message before.

@@ -158,4 +158,7 @@ async fn the_broker_shares_queues_out_for_consumers_that_ask_it() {
     assert_eq!(share("c3", "AVG", "T").await.code, response::SYSTEM_ERROR);
     assert_eq!(share("c1", "MINE", "T").await.code, response::INVALID_PARAMETER);
     assert_eq!(share("c1", "AVG", "Nowhere").await.code, response::TOPIC_NOT_EXIST);
+    // A stock broker can register any number of queues.
+    stage.names.set_route("T", &route.replace(":2", ":100000"));
+    assert_eq!(text(&share("c1", "AVG", "T").await).matches("PULL").count(), (65_535 + 3) / 2);
 }
