@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use crate::body::BrokerMemberGroup;
 pub use crate::fields::HeaderError;
 use crate::fields::headers;
 
@@ -100,27 +101,15 @@ pub struct InSyncSet {
     pub epoch: i32,
 }
 
-/// The body of the answer to 1002.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// The body of the answer to 1002. Write it with quoted keys: `mqadmin` 5.5.0 cannot read the bare ones of a stock controller.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ElectionBody {
     /// The group. `None` means that the master stays.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub broker_member_group: Option<GroupMembers>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub broker_member_group: Option<BrokerMemberGroup>,
     /// The in-sync set.
     pub sync_state_set: BTreeSet<u64>,
-}
-
-/// The brokers of a group.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct GroupMembers {
-    /// Addresses by id. The keys are quoted: `mqadmin` 5.5.0 cannot read the bare ones of a stock controller.
-    pub broker_addrs: BTreeMap<u64, String>,
-    /// The group.
-    pub broker_name: String,
-    /// Its cluster.
-    pub cluster: String,
 }
 
 /// The body of the answer to 1006.

@@ -8,11 +8,11 @@ use std::str::FromStr;
 use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
-use signpost_remoting::body::json;
+use signpost_remoting::body::{BrokerMemberGroup, json};
 use signpost_remoting::controller::{
     AlterInSyncSetHeader, ApplyBrokerIdHeader, CleanBrokersHeader, ControllerInfoHeader,
-    ElectMasterHeader, ElectionBody, GroupMembers, GroupReport, GroupReports, HeaderError,
-    InSyncSet, MasterHeader, MemberReport, RegisterToControllerHeader, response as code,
+    ElectMasterHeader, ElectionBody, GroupReport, GroupReports, HeaderError, InSyncSet,
+    MasterHeader, MemberReport, RegisterToControllerHeader, response as code,
 };
 use signpost_remoting::namesrv::BrokerHeartbeatHeader;
 use signpost_remoting::signature::access_key_of;
@@ -72,13 +72,10 @@ pub(super) fn elect_master(Admitted { shared, caller, request, .. }: Admitted<'_
     let group = (Some(header.cluster_name), header.broker_name);
     ask_leader(shared, caller, group, call, code_of, |state: GroupState| {
         let GroupState { name: broker_name, group, is_elected, .. } = state;
-        let broker_addrs =
-            group.members.iter().map(|(id, member)| (*id, member.address.clone())).collect();
-        let broker_member_group = is_elected.then(|| GroupMembers {
-            broker_addrs,
-            broker_name,
-            cluster: group.cluster.clone(),
-        });
+        let addresses = group.members.iter().map(|(id, of)| (id.cast_signed(), of.address.clone()));
+        let (broker_addrs, cluster) = (addresses.collect(), group.cluster.clone());
+        let broker_member_group =
+            is_elected.then_some(BrokerMemberGroup { broker_addrs, broker_name, cluster });
         let body = ElectionBody { broker_member_group, sync_state_set: group.in_sync.clone() };
         let answer = match is_elected {
             true => done(),
