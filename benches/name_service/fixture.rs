@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 
 use signpost_client::types::{DataVersion, Registration, TopicConfig};
-use signpost_remoting::body::{self, RegisterBody};
-use signpost_remoting::{ExtFields, RemotingCommand, request};
+use signpost_remoting::{RemotingCommand, body};
+use signpost_testkit::stock_broker::Stock;
 
 use crate::{Result, http};
 
@@ -62,7 +62,8 @@ pub(crate) fn put(n: usize, registration: &Registration) -> Vec<u8> {
 /// The `counter`th registration of a broker as a stock 5.x one sends it (code 103): the first is the same as over HTTP,
 /// and with each further one the first topic has one more queue to read.
 pub(crate) fn remoting_request(n: usize, topics: usize, counter: i32) -> RemotingCommand {
-    let mut body = RegisterBody { filter_servers: Some(Vec::new()), ..RegisterBody::default() };
+    let mut stock = Stock::new(&broker(n), &[]).at(&address(n));
+    let Stock { header, body, .. } = &mut stock;
     (body.data_version.counter, body.data_version.timestamp_ms) = (counter.into(), counter.into());
     let write_queue_nums = QUEUES.cast_signed();
     for at in 0..topics {
@@ -71,17 +72,10 @@ pub(crate) fn remoting_request(n: usize, topics: usize, counter: i32) -> Remotin
         body.topics.insert(topic(at), config);
     }
     let body = body.encode_json(VERSION_5);
-    let address = address(n);
-    let ext = ExtFields::new()
-        .with("brokerName", broker(n))
-        .with("brokerAddr", &address)
-        .with("clusterName", CLUSTER)
-        .with("haServerAddr", &address)
-        .with("brokerId", 0)
-        .with("compressed", false)
-        .with("enableActingMaster", false)
-        .with("bodyCrc32", body::registration::crc32(&body));
-    RemotingCommand::request(request::REGISTER_BROKER).with_ext(ext).with_body(body)
+    (header.cluster_name, header.ha_server_addr) = (CLUSTER.into(), address(n));
+    header.enable_acting_master = Some(false);
+    header.body_crc32 = body::registration::crc32(&body);
+    Stock { version: VERSION_5, ..stock }.registration_of(body.into())
 }
 
 /// Registers the brokers of these numbers with the same topics, one after another.

@@ -7,9 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
-use rand::SeedableRng as _;
-use rand::rngs::SmallRng;
-use rand::seq::SliceRandom as _;
+use signpost_local::random::Random;
 use signpost_local::usage::cpu_time;
 use signpost_testkit::report::{self, Rounds, StolenTime, percentile};
 use tokio::net::TcpStream;
@@ -30,14 +28,14 @@ pub(crate) trait ClientConnection: Send + 'static {
 }
 
 /// What callers have done.
-pub(crate) struct Load {
+pub(crate) struct TimedCalls {
     /// Between the first call's start and the last answer.
     pub(crate) elapsed: Duration,
     /// Of each call, in microseconds.
     pub(crate) latencies_us: Vec<u32>,
 }
 
-impl Load {
+impl TimedCalls {
     pub(crate) fn calls(&self) -> usize {
         self.latencies_us.len()
     }
@@ -80,11 +78,11 @@ impl<C: ClientConnection> Caller<C> {
 /// Callers of any protocol that are kept between rounds.
 pub(crate) trait Callers {
     /// Lets all of them call for as long as `span`. A call without success is an error.
-    fn run(&mut self, span: Duration) -> LocalBoxFuture<'_, Result<Load>>;
+    fn run(&mut self, span: Duration) -> LocalBoxFuture<'_, Result<TimedCalls>>;
 }
 
 impl<C: ClientConnection> Callers for Vec<Caller<C>> {
-    fn run(&mut self, span: Duration) -> LocalBoxFuture<'_, Result<Load>> {
+    fn run(&mut self, span: Duration) -> LocalBoxFuture<'_, Result<TimedCalls>> {
         Box::pin(async move {
             let begun = Instant::now();
             let callers = self.drain(..).map(|caller| caller.call_until(begun + span));
@@ -94,7 +92,7 @@ impl<C: ClientConnection> Callers for Vec<Caller<C>> {
                 self.push(caller);
                 latencies_us.extend(own_us);
             }
-            Ok(Load { elapsed: begun.elapsed(), latencies_us })
+            Ok(TimedCalls { elapsed: begun.elapsed(), latencies_us })
         })
     }
 }
@@ -140,8 +138,18 @@ pub(crate) struct Compared {
     pub(crate) cpu_us: Rounds,
 }
 
-/// Lets the lanes call in turn, each for this many seconds in each round, and reports what they show.
-pub(crate) async fn compare(rounds: usize, seconds: f64, mut lanes: Vec<Lane>) -> Result<Compared> {
+#[derive(Debug, Clone, Copy, clap::Args)]
+pub(crate) struct RoundsArgs {
+    /// Seconds of each lane in each round: short, for a machine can be quicker for some seconds
+    #[arg(long, default_value = "0.25")]
+    seconds: f64,
+    /// Interleaved rounds
+    #[arg(long, default_value = "60")]
+    rounds: usize,
+}
+
+/// Lets the lanes call in turn, round by round, and reports what they show.
+pub(crate) async fn compare(options: RoundsArgs, mut lanes: Vec<Lane>) -> Result<Compared> {
     for lane in &mut lanes {
         lane.callers.run(WARM_UP).await?;
     }
@@ -149,17 +157,17 @@ pub(crate) async fn compare(rounds: usize, seconds: f64, mut lanes: Vec<Lane>) -
     let (mut rates, mut cpu_us) = (Rounds::new(&names), Rounds::default());
     let mut latencies_ms = vec![(Vec::new(), Vec::new()); lanes.len()];
     let mut order: Vec<usize> = (0..lanes.len()).collect();
-    let mut rng = SmallRng::seed_from_u64(ORDER_SEED);
+    let mut random = Random(ORDER_SEED);
     let stolen = StolenTime::from_now();
-    for _ in 0..rounds {
+    for _ in 0..options.rounds {
         // A server may go on with something when its callers have stopped, a JVM for one: no lane
         // shall always come after the same other.
-        order.shuffle(&mut rng);
+        random.shuffle(&mut order);
         let (mut rate, mut cpu) = (vec![0.0; lanes.len()], vec![0.0; lanes.len()]);
         for at in order.iter().copied() {
             let lane = &mut lanes[at];
             let before = cpu_time(&lane.pids)?;
-            let load = lane.callers.run(Duration::from_secs_f64(seconds)).await?;
+            let load = lane.callers.run(Duration::from_secs_f64(options.seconds)).await?;
             let used = cpu_time(&lane.pids)?.saturating_sub(before);
             rate[at] = load.rate() * lane.requests as f64;
             cpu[at] = used.as_secs_f64() * 1e6 / (load.calls() * lane.requests).max(1) as f64;

@@ -11,24 +11,16 @@ use signpost_testkit::{report, requests};
 use crate::cluster::{self, BesideArgs};
 use crate::etcd::{Etcd, EtcdConnection, message};
 use crate::fixture::{self, BROKERS, TOPICS};
-use crate::load::{ClientConnection as _, Lane, compare, connect, open_callers};
-use crate::registrations::{Broker, all_at_once};
+use crate::load::{ClientConnection as _, Lane, RoundsArgs, compare, connect, open_callers};
+use crate::registrations::{Registrant, all_at_once};
 use crate::server::{self, Job};
 use crate::support::security::Certificates;
 use crate::{Result, frames};
 
 #[derive(Debug, Args)]
 pub(crate) struct LookupsArgs {
-    /// Seconds of each lane in each round: short, for a machine can be quicker for some seconds
-    #[arg(long, default_value = "0.25")]
-    seconds: f64,
-    /// Interleaved rounds
-    #[arg(long, default_value = "60")]
-    rounds: usize,
-    /// Folder with the jars of a stock name server:
-    /// mvn -q -B -f benches/stock-rocketmq/pom.xml dependency:copy-dependencies
-    #[arg(long, default_value = concat!(env!("CARGO_MANIFEST_DIR"), "/target/stock-rocketmq"))]
-    stock_jars: PathBuf,
+    #[command(flatten)]
+    rounds: RoundsArgs,
     /// etcd's program
     #[arg(long, default_value = "etcd")]
     etcd: PathBuf,
@@ -42,15 +34,15 @@ pub(crate) async fn local(options: &LookupsArgs) -> Result<()> {
     let (cluster, others) = (cluster::start(&reads).await, options.beside.start(&reads).await);
     let (leader, _) = cluster.leader().await;
     let address = cluster.remoting(leader);
-    let stock = server::stock(&options.stock_jars).await?;
+    let stock = server::stock().await?;
     let mut servers = vec![("signpost", address, cluster.pid(leader))];
-    servers.extend(stock.as_ref().map(|stock| ("stock", stock.address, stock.pid)));
+    servers.push(("stock", stock.address, stock.pid));
     for (name, other) in &others {
         let (leader, _) = other.leader().await;
         servers.push((name, other.remoting(leader), other.pid(leader)));
     }
     let places: Vec<_> = servers.iter().map(|(_, address, _)| *address).collect();
-    let brokers = Broker::connect((0..BROKERS).map(|n| (n, &*places)), TOPICS).await?;
+    let brokers = Registrant::connect((0..BROKERS).map(|n| (n, &*places)), TOPICS).await?;
     all_at_once(&brokers).await?;
     let request = requests::frames(&[lookup()]);
     let answer = frames::answer(address, &request).await?;
@@ -73,7 +65,7 @@ pub(crate) async fn local(options: &LookupsArgs) -> Result<()> {
             lane.requests = in_flight;
             lanes.push(lane);
         }
-        let rates = compare(options.rounds, options.seconds, lanes).await?.rates;
+        let rates = compare(options.rounds, lanes).await?.rates;
         if in_flight == 1 {
             report::at_least("signpost ÷ echo", rates.ratio(0, 1), 0.85);
         } else {
@@ -82,9 +74,6 @@ pub(crate) async fn local(options: &LookupsArgs) -> Result<()> {
         }
         for (at, (name, ..)) in servers.iter().enumerate().skip(2) {
             rates.show_ratio(&format!("signpost ÷ {name}"), 0, at);
-        }
-        if stock.is_none() {
-            report::figure("stock name server", "SKIPPED, no folder of jars: see --help");
         }
     }
     Ok(())
@@ -114,7 +103,7 @@ pub(crate) async fn linearizable(options: &LookupsArgs) -> Result<()> {
         let callers = frames::callers(|| connect(follower), &request, 64, 1).await?;
         lanes.push(Lane::new(name, callers, &other.pids()));
     }
-    let rates = compare(options.rounds, options.seconds, lanes).await?.rates;
+    let rates = compare(options.rounds, lanes).await?.rates;
     report::at_least("signpost ÷ etcd's linearizable reads", rates.ratio(0, 1), 3.0);
     for (at, (name, _)) in (2..).zip(&others) {
         rates.show_ratio(&format!("signpost ÷ {name}"), 0, at);
@@ -136,12 +125,8 @@ const SECRET_KEY: &str = "not-a-real-secret";
 
 #[derive(Debug, Args)]
 pub(crate) struct AccessArgs {
-    /// Seconds of each lane in each round: short, for a machine can be quicker for some seconds
-    #[arg(long, default_value = "0.25")]
-    seconds: f64,
-    /// Interleaved rounds
-    #[arg(long, default_value = "60")]
-    rounds: usize,
+    #[command(flatten)]
+    rounds: RoundsArgs,
     /// Connections of each lane, with one request at a time
     #[arg(long, default_value = "64")]
     connections: usize,
@@ -149,9 +134,7 @@ pub(crate) struct AccessArgs {
 
 /// What access control costs a replica for each lookup: TLS, and signatures that it must check. All callers ask the same
 /// replica, which enforces access control.
-pub(crate) async fn access(
-    &AccessArgs { seconds, rounds, connections }: &AccessArgs,
-) -> Result<()> {
+pub(crate) async fn access(&AccessArgs { rounds, connections }: &AccessArgs) -> Result<()> {
     report::title(&format!(
         "access: 105, local, {connections} connections, access control enforced; lookups/s"
     ));
@@ -180,7 +163,7 @@ pub(crate) async fn access(
         Lane::new("TLS", frames::callers(encrypted, &unsigned, connections, 1).await?, pid),
         Lane::new("signed", frames::callers(plain, &signed, connections, 1).await?, pid),
     ];
-    let cpu_us = compare(rounds, seconds, lanes).await?.cpu_us;
+    let cpu_us = compare(rounds, lanes).await?.cpu_us;
     report::at_most("CPU for each lookup, TLS ÷ plain", cpu_us.ratio(1, 0), 1.3);
     report::at_most("CPU for each lookup, signed − plain, µs", cpu_us.difference(2, 0), 3.0);
     Ok(())

@@ -8,7 +8,7 @@ use signpost_testkit::report;
 
 use crate::cluster::{self, BesideArgs};
 use crate::http::{Connection, request};
-use crate::load::{Lane, compare, open_callers};
+use crate::load::{Lane, RoundsArgs, compare, open_callers};
 use crate::server::{self, Headers};
 use crate::{Result, fixture};
 
@@ -17,12 +17,8 @@ pub(crate) struct ReadsArgs {
     /// Kept-alive connections
     #[arg(long, default_value = "64")]
     connections: usize,
-    /// Seconds of each lane in each round
-    #[arg(long, default_value = "2.0")]
-    seconds: f64,
-    /// Interleaved rounds
-    #[arg(long, default_value = "5")]
-    rounds: usize,
+    #[command(flatten)]
+    rounds: RoundsArgs,
     #[command(flatten)]
     beside: BesideArgs,
 }
@@ -52,7 +48,7 @@ pub(crate) async fn local(options: &ReadsArgs) -> Result<()> {
         let (leader, _) = other.fill().await?;
         lanes.push(lane(name, other.http(leader), other.pid(leader), "local", options).await?);
     }
-    let rates = compare(options.rounds, options.seconds, lanes).await?.rates;
+    let rates = compare(options.rounds, lanes).await?.rates;
     rates.show_ratio("signpost ÷ axum with the same body", 0, 1);
     report::at_least("signpost ÷ axum with the same bytes", rates.ratio(0, 2), 0.9);
     for (at, (name, _)) in (3..).zip(&others) {
@@ -80,7 +76,7 @@ pub(crate) async fn linearizable(options: &ReadsArgs) -> Result<()> {
         let (address, pid) = (other.http(follower), other.pid(follower));
         lanes.push(lane(name, address, pid, "linearizable", options).await?);
     }
-    let rates = compare(options.rounds, options.seconds, lanes).await?.rates;
+    let rates = compare(options.rounds, lanes).await?.rates;
     report::at_least("linearizable ÷ local", rates.ratio(0, 1), 0.7);
     for (at, (name, _)) in (2..).zip(&others) {
         rates.show_ratio(&format!("linearizable ÷ those of {name}"), 0, at);

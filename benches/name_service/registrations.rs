@@ -2,7 +2,6 @@
 //! registrations, and the same again.
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
@@ -33,10 +32,6 @@ pub(crate) struct RegistrationsArgs {
     /// How often each broker repeats its registration
     #[arg(long, default_value = "10")]
     repeats: usize,
-    /// Folder with the jars of a stock name server:
-    /// mvn -q -B -f benches/stock-rocketmq/pom.xml dependency:copy-dependencies
-    #[arg(long, default_value = concat!(env!("CARGO_MANIFEST_DIR"), "/target/stock-rocketmq"))]
-    stock_jars: PathBuf,
 }
 
 /// What one round has shown of one name service.
@@ -65,29 +60,21 @@ pub(crate) async fn run(options: &RegistrationsArgs) -> Result<()> {
         let shown = measure(&cluster.name_servers(), options, &cluster.pids(), converged).await?;
         drop(cluster);
         // A stock name server that has just started, and keeps them in memory.
-        let other = match server::stock(&options.stock_jars).await? {
-            Some(at) => Some(measure(&[at.address], options, &[at.pid], async || 0).await?),
-            None => None,
-        };
-        first.add(vec![shown.first_s, other.map_or(f64::NAN, |other| other.first_s)]);
+        let server = server::stock().await?;
+        let other = measure(&[server.address], options, &[server.pid], async || 0).await?;
+        first.add(vec![shown.first_s, other.first_s]);
         ours.push(shown);
-        stock.extend(other);
+        stock.push(other);
     }
     first.show_medians();
     let cpu = |shown: &[Shown], figure: fn(&Shown) -> f64| report::median(shown.iter().map(figure));
-    let lanes = [("signpost, three replicas together", &ours), ("stock", &stock)];
-    for (name, shown) in lanes.into_iter().filter(|(_, shown)| !shown.is_empty()) {
+    for (name, shown) in [("signpost, three replicas together", &ours), ("stock", &stock)] {
         let (first, repeat) = (cpu(shown, |s| s.first_cpu_ms), cpu(shown, |s| s.repeat_cpu_ms));
         let what = format!("CPU for each registration, {name}: first, unchanged");
         report::figure(&what, format!("{first:.2} ms, {repeat:.2} ms"));
     }
     report::at_most("CPU for each unchanged, ms", cpu(&ours, |s| s.repeat_cpu_ms), 0.3);
-    if stock.is_empty() {
-        let jars = options.stock_jars.display();
-        report::figure("stock name server", format!("SKIPPED, no folder {jars}: see --help"));
-    } else {
-        report::at_most("first registrations, time ÷ stock's", first.ratio(0, 1), 1.0);
-    }
+    report::at_most("first registrations, time ÷ stock's", first.ratio(0, 1), 1.0);
     Ok(())
 }
 
@@ -100,7 +87,7 @@ async fn measure(
 ) -> Result<Shown> {
     // Spread over the addresses.
     let places = (0..options.brokers).zip(addresses.chunks(1).cycle());
-    let brokers = Broker::connect(places, options.topics).await?;
+    let brokers = Registrant::connect(places, options.topics).await?;
     let (begun, before) = (Instant::now(), cpu_time(pids)?);
     all_at_once(&brokers).await?;
     let first_s = begun.elapsed().as_secs_f64();
@@ -129,13 +116,13 @@ async fn measure(
 
 /// A broker with a connection of its own, and its registration (103).
 #[derive(Clone)]
-pub(crate) struct Broker {
+pub(crate) struct Registrant {
     client: Client,
     address: String,
     registration: RemotingCommand,
 }
 
-impl Broker {
+impl Registrant {
     /// Connects the broker of each number to each of its addresses.
     pub(crate) async fn connect(
         places: impl Iterator<Item = (usize, &[SocketAddr])>,
@@ -160,7 +147,7 @@ impl Broker {
     }
 }
 
-pub(crate) async fn all_at_once(brokers: &[Broker]) -> Result<()> {
+pub(crate) async fn all_at_once(brokers: &[Registrant]) -> Result<()> {
     let running = brokers.iter().cloned().map(|broker| async move { broker.register().await });
     JoinSet::from_iter(running).join_all().await.into_iter().collect()
 }
@@ -194,7 +181,7 @@ pub(crate) async fn repeats(options: &RepeatsArgs) -> Result<()> {
     let cluster = cluster::start(&[]).await;
     let addresses = cluster.name_servers();
     let places = (0..options.brokers).map(|n| (n, &*addresses));
-    let mut brokers = Broker::connect(places, options.topics).await?;
+    let mut brokers = Registrant::connect(places, options.topics).await?;
     // A few at a time: first registrations are large. The second time each replica still reads and
     // compares what it gets; from then on it knows the bytes.
     for some in (0..2).flat_map(|_| brokers.chunks(addresses.len())) {
@@ -231,7 +218,7 @@ pub(crate) async fn repeats(options: &RepeatsArgs) -> Result<()> {
 }
 
 /// All repeat themselves, spread evenly over the time between two repeats; answers how often.
-async fn repeat(brokers: &[Broker], options: &RepeatsArgs) -> Result<usize> {
+async fn repeat(brokers: &[Registrant], options: &RepeatsArgs) -> Result<usize> {
     let every = Duration::from_secs(options.every_seconds.max(1));
     let begun = Instant::now();
     let end = begun + Duration::from_secs(options.seconds);

@@ -25,6 +25,7 @@ use tokio::time::sleep;
 
 use crate::Result;
 use crate::http::{Answer, Connection, number_in, request};
+use crate::support::stock::Version;
 
 /// A running server; its process dies with it.
 pub(crate) struct Server {
@@ -51,24 +52,21 @@ impl Server {
     }
 }
 
-/// Starts a stock name server with a heap of 512 MB. Returns none when there is no folder of jars.
-pub(crate) async fn stock(jars: &Path) -> Result<Option<Server>> {
-    if !jars.is_dir() {
-        return Ok(None);
-    }
+/// Starts a stock name server with a heap of 512 MB.
+pub(crate) async fn stock() -> Result<Server> {
+    let class_path = Version::Five.class_path().await;
     let started = Server::start("stock", "boot success", |address, dir| {
         let config = dir.join("namesrv.conf");
         fs::write(&config, format!("listenPort={}\n", address.port()))?;
         let mut command = Command::new("java");
         command
             .args(["-Xms512m", "-Xmx512m", &format!("-Duser.home={}", dir.display())])
-            .args(["-cp", &format!("{}/*", jars.display())])
-            .args(["org.apache.rocketmq.namesrv.NamesrvStartup", "-c"])
+            .args(["-cp", class_path, "org.apache.rocketmq.namesrv.NamesrvStartup", "-c"])
             .arg(&config)
             .env("ROCKETMQ_HOME", dir);
         Ok(command)
     });
-    started.await.map(Some)
+    started.await
 }
 
 /// What this program can do in a process of its own, so that its work is not taken for that of whoever measures.

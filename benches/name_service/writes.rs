@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use crate::cluster::{self, BesideArgs};
 use crate::etcd::{Etcd, EtcdConnection, message};
 use crate::http::{Connection, request};
-use crate::load::{Lane, compare, open_callers};
+use crate::load::{Lane, RoundsArgs, compare, open_callers};
 use crate::support::cluster::Cluster;
 use crate::{Result, fixture};
 
@@ -30,12 +30,8 @@ pub(crate) struct WritesArgs {
     /// Bytes of each value
     #[arg(long, default_value = "64")]
     value_bytes: usize,
-    /// Seconds of each lane in each round
-    #[arg(long, default_value = "4.0")]
-    seconds: f64,
-    /// Interleaved rounds
-    #[arg(long, default_value = "5")]
-    rounds: usize,
+    #[command(flatten)]
+    rounds: RoundsArgs,
     /// Clients spread over all three processes, instead of calling the leader
     #[arg(long)]
     spread: bool,
@@ -77,7 +73,7 @@ pub(crate) async fn run(options: &WritesArgs) -> Result<()> {
     }
 
     let before = cluster.log_counters(leader).await?;
-    let shown = compare(options.rounds, options.seconds, lanes).await?;
+    let shown = compare(options.rounds, lanes).await?;
     let synced = cluster.log_counters(leader).await?;
     let group = (synced.entries - before.entries) / (synced.syncs - before.syncs);
     report::figure("entries per sync at the leader", format!("{group:.1}"));

@@ -48,9 +48,9 @@ struct Rates {
 
 /// Counts messages and their bytes by labels. A [`Family`] cannot list its series, so it cannot find the obsolete ones.
 #[derive(Debug, Default)]
-struct Traffic<const N: usize>(RwLock<HashMap<Labels<N>, [Counter; 2]>>);
+struct TrafficCounters<const N: usize>(RwLock<HashMap<Labels<N>, [Counter; 2]>>);
 
-impl<const N: usize> Traffic<N> {
+impl<const N: usize> TrafficCounters<N> {
     fn add(&self, labels: Labels<N>, messages: usize, bytes: usize) {
         let known = self.0.read().get(&labels).cloned();
         let counters = known.unwrap_or_else(|| self.0.write().entry(labels).or_default().clone());
@@ -97,9 +97,9 @@ pub(crate) struct Metrics {
     /// Messages that a group got, and that it sent back, by `topic@group`.
     groups_got: Statistics,
     groups_gave_back: Statistics,
-    stored: Traffic<2>,
-    pulled: Traffic<3>,
-    dead_letters: Traffic<1>,
+    stored: TrafficCounters<2>,
+    pulled: TrafficCounters<3>,
+    dead_letters: TrafficCounters<1>,
 }
 
 impl Metrics {

@@ -9,7 +9,7 @@ use signpost_broker::BrokerConfig;
 use signpost_testkit::memory::PeakAlloc;
 use signpost_testkit::needs::{Need, skipped};
 use signpost_testkit::nonsense::{with_bytes_changed, with_piece_repeated};
-use signpost_testkit::random::Random;
+use signpost_testkit::random::{Random, seeded};
 use support::{Stage, try_start};
 
 #[global_allocator]
@@ -62,7 +62,7 @@ async fn a_damaged_file_is_named_and_nothing_is_lost() {
     if skipped(&[Need::Minutes]) {
         return;
     }
-    let mut random = Random::of_environment();
+    let mut random = seeded();
     let stage = Stage::start(&[]).await;
     fill(&stage).await;
     let Stage { names, broker, directory, config, .. } = stage;

@@ -38,7 +38,6 @@ pub mod judge;
 pub mod messages;
 pub mod network;
 pub mod observe;
-pub mod random;
 pub mod report;
 mod resources;
 pub mod run;
@@ -51,3 +50,5 @@ pub mod summary;
 pub mod verdict;
 pub mod watch;
 pub mod workload;
+
+pub use signpost_local::random;

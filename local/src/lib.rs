@@ -9,6 +9,7 @@
 //! | [`http`] | one HTTP request to one replica, and what came of it |
 //! | [`proxy`] | passes connections on, and can hold them up or close them |
 //! | [`ports`] | ports of loopback that no other run has |
+//! | [`random`] | chance from a seed |
 
 pub mod cluster;
 pub mod http;
@@ -17,6 +18,7 @@ pub mod plan;
 pub mod ports;
 pub mod process;
 pub mod proxy;
+pub mod random;
 pub mod usage;
 
 use std::time::Duration;
@@ -46,12 +48,12 @@ impl From<std::io::Error> for Error {
 pub async fn retry<T, E, F: Future<Output = Result<T, E>>>(
     within: Duration,
     pause: Duration,
-    attempt: impl Fn() -> F,
+    mut attempt: impl FnMut() -> F,
 ) -> Result<T, E> {
     let deadline = Instant::now() + within;
     loop {
         match attempt().await {
-            Err(_) if Instant::now() <= deadline => sleep(pause).await,
+            Err(_) if Instant::now() < deadline => sleep(pause).await,
             ended => return ended,
         }
     }

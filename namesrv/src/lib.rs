@@ -31,7 +31,7 @@
 //! | [`backup`] | the tables at one index as a file |
 //! | `access` | who may do what |
 //! | [`config`], `errors`, `answers`, `alarms` | settings, errors, what calls take and answer, what an operator should know |
-//! | `background_tasks`, `concurrency_limit`, `keyed_locks`, `log_limit`, `tally`, [`open_files`] | tasks, bounds, locks, counters, open files |
+//! | `background_tasks`, `concurrency_limit`, `keyed_locks`, `tally`, [`open_files`] | tasks, bounds, locks, counters, open files |
 //! | `fake_log` | a log for tests that delays, refuses and forgets; in no release |
 
 mod access;
@@ -52,7 +52,6 @@ mod keyed_locks;
 mod lessor;
 mod liveness;
 mod log;
-mod log_limit;
 mod machine;
 pub mod node;
 pub mod open_files;

@@ -162,7 +162,7 @@ mod tests {
 
     #[test]
     fn a_body_that_would_grow_stays_as_it_is() {
-        let mut random = Random::new(1);
+        let mut random = Random(1);
         let noise: Bytes = (0..8192).map(|_| random.below(256) as u8).collect();
         for codec in [Codec::Zlib, Codec::Lz4, Codec::Zstd] {
             assert_eq!(with(codec).apply(&noise), (noise.clone(), 0), "{codec:?}");

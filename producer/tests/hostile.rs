@@ -10,7 +10,7 @@ use bytes::Bytes;
 use signpost_producer::{DecompressError, decompress};
 use signpost_testkit::memory::{PeakAlloc, measured};
 use signpost_testkit::nonsense::with_bytes_changed;
-use signpost_testkit::random::Random;
+use signpost_testkit::random::{Random, seeded};
 
 #[global_allocator]
 static MEMORY: PeakAlloc = PeakAlloc;
@@ -50,7 +50,7 @@ fn malformed(good: &[u8], random: &mut Random) -> Vec<Vec<u8>> {
 
 #[test]
 fn hostile_bodies_cost_no_more_than_the_limit() {
-    let mut random = Random::of_environment();
+    let mut random = seeded();
     let text: Vec<u8> = (0..3_000_u32).map(|n| (n * n % 251) as u8).collect();
     let bomb = vec![0; 64 << 20];
     type Compress = fn(&[u8]) -> Vec<u8>;

@@ -25,9 +25,13 @@
 //! | [`network`] | the interface to the network, with TCP |
 //! | [`codec`] | the encoding for disk and peers |
 //! | `large` | how long large entries may keep the followers silent |
-//! | [`blocking`] | runs long work without blocking other tasks |
+//! | [`blocking`], [`log_limit`] | run long work without blocking other tasks; limit how often a warning is written |
 //! | `quorum`, `types` | what a quorum is, and the types of openraft |
 //! | [`planted`] | bugs for tests, in no release |
+
+// `store/tests/words.rs` is also a part of the integration tests, which know this crate by its name.
+#[cfg(test)]
+extern crate self as signpost_raft;
 
 pub mod blocking;
 mod bootstrap;
@@ -40,6 +44,7 @@ mod failover;
 mod large;
 mod leadership;
 mod lifecycle;
+pub mod log_limit;
 pub mod machine;
 pub mod members;
 pub mod network;

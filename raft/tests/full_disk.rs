@@ -124,12 +124,12 @@ fn a_directory_whose_disk_was_full_opens_again_and_has_lost_nothing() {
     for seed in 0..DIRS {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let mut writes = 0;
-        let mut dice = Random::new(seed);
+        let mut dice = Random(seed);
         for round in 0..ROUNDS {
             // Hardly any room, or some beside what there is.
             let kibibytes = 8 + match round % 4 {
-                0 => dice.number() % 256,
-                _ => (longest_file(dir.path()) >> 10) + dice.number() % 1_536,
+                0 => dice.below(256),
+                _ => (longest_file(dir.path()) >> 10) + dice.below(1_536),
             };
             let (acknowledgements, said) = fill(dir.path(), writes, kibibytes, round % 2 == 1);
             let place = match &said {

@@ -43,14 +43,14 @@ const AGREEMENT_INTERVAL: Duration = Duration::from_millis(20);
 pub(super) struct Story<'a> {
     pub(super) cluster: &'a DevCluster,
     begun: Instant,
-    pub(super) verdict: Verdict,
+    pub(super) verdict: DemoVerdict,
     /// All sends so far.
     pub(super) sends: Vec<Operation>,
 }
 
 impl<'a> Story<'a> {
     pub(super) fn new(cluster: &'a DevCluster, begun: Instant) -> Self {
-        Self { cluster, begun, verdict: Verdict::default(), sends: Vec::new() }
+        Self { cluster, begun, verdict: DemoVerdict::default(), sends: Vec::new() }
     }
 
     /// Plays it to its end, unless something happens that it cannot go on with.
@@ -235,7 +235,7 @@ async fn routes(plan: &Plan) -> Result<(u64, Vec<Answer>), Failure> {
 
 /// The promises that were checked so far, each with its figures.
 #[derive(Default)]
-pub(super) struct Verdict {
+pub(super) struct DemoVerdict {
     findings: Vec<CheckedPromise>,
 }
 
@@ -245,7 +245,7 @@ struct CheckedPromise {
     figures: String,
 }
 
-impl Verdict {
+impl DemoVerdict {
     /// Adds a promise, whether it was kept, and what was counted or measured.
     pub(super) fn add(&mut self, promise: &'static str, kept: bool, figures: String) {
         self.findings.push(CheckedPromise { kept, promise, figures });
@@ -257,7 +257,7 @@ impl Verdict {
     }
 }
 
-impl fmt::Display for Verdict {
+impl fmt::Display for DemoVerdict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let width = self.findings.iter().map(|finding| finding.promise.len()).max().unwrap_or(0);
         for CheckedPromise { kept, promise, figures } in &self.findings {
@@ -291,7 +291,7 @@ mod tests {
 
     #[test]
     fn one_broken_promise_is_enough() {
-        let mut verdict = Verdict::default();
+        let mut verdict = DemoVerdict::default();
         assert!(!verdict.is_kept(), "nothing shown is nothing kept");
         verdict.add("no send fails", true, "10 of 10".into());
         assert!(verdict.is_kept());

@@ -45,7 +45,7 @@ pub(crate) const SINGLES: [BrokerPlan; 2] = [
 ];
 /// Each broker as a group of two.
 pub(crate) const PAIRS: [BrokerPlan; 4] = [
-    BrokerPlan { process: "broker-a-1", name: BROKERS[0], port: 10911 },
+    BrokerPlan { process: "broker-a-1", name: BROKERS[0], port: BROKER_PORTS[0] },
     BrokerPlan { process: "broker-a-2", name: BROKERS[0], port: 10913 },
     BrokerPlan { process: "broker-b-1", name: BROKERS[1], port: 10915 },
     BrokerPlan { process: "broker-b-2", name: BROKERS[1], port: 10917 },

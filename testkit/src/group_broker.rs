@@ -6,14 +6,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use signpost_remoting::body::{DataVersion, RegisterBody};
 use signpost_remoting::controller::{InSyncSet, MasterHeader};
-use signpost_remoting::namesrv::RegisterBrokerHeader;
 use signpost_remoting::{Client, ClientOptions, RemotingCommand, Reply, request, response};
 use tokio::task::JoinSet;
 use tokio_util::sync::DropGuard;
 
 use crate::requests::{answer_with, command};
+use crate::stock_broker::Stock;
 use crate::wait::{PATIENCE, until};
 
 /// The RocketMQ cluster of these brokers.
@@ -200,21 +199,10 @@ impl GroupBroker {
 
     /// Registers its routes (103) under this id and master epoch. It has the topic of its name, and `shared`.
     pub async fn register_routes(&self, id: u64, master_epoch: i32) -> RemotingCommand {
-        let header = RegisterBrokerHeader {
-            broker_name: self.name.clone(),
-            broker_addr: self.address.clone(),
-            ha_server_addr: format!("ha-of-{}:1", self.id),
-            cluster_name: CLUSTER.into(),
-            broker_id: id,
-            ..RegisterBrokerHeader::default()
-        };
-        let topics = [&*self.name, "shared"].map(|name| (name.into(), Default::default())).into();
-        let data_version =
-            DataVersion { state_version: master_epoch.into(), counter: 1, timestamp_ms: 1 };
-        let body =
-            RegisterBody { topics, data_version, ..RegisterBody::default() }.encode_json(VERSION_5);
-        let asked = RemotingCommand::request(request::REGISTER_BROKER).with_ext(header.to_ext());
-        self.ask(asked.with_body(body)).await
+        let mut stock = Stock::new(&self.name, &[&self.name, "shared"]).at(&self.address);
+        stock.header.ha_server_addr = format!("ha-of-{}:1", self.id);
+        stock.body.data_version.state_version = master_epoch.into();
+        self.ask(Stock { version: VERSION_5, ..stock }.with_id(id).registration()).await
     }
 
     /// Refuses the notices of its role from now on, as a broker with access control does without the right key.

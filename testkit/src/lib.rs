@@ -17,6 +17,7 @@
 //! | [`report`] | what benchmarks print: rounds, medians, ratios, goals |
 //! | [`requests`] | requests of RocketMQ's protocol, as clients make them, and a server that answers them by a function |
 //! | [`small_disk`] | a full disk for one program |
+//! | [`stock_broker`] | the requests that a stock broker sends to a name server |
 //! | [`wait`] | conditions with deadlines |
 
 #![allow(missing_docs, reason = "only this workspace uses it, and most names say enough")]
@@ -37,6 +38,7 @@ pub mod random;
 pub mod report;
 pub mod requests;
 pub mod small_disk;
+pub mod stock_broker;
 pub mod wait;
 
 /// Asserts that a text, or the message of an error, contains each of these parts.

@@ -91,3 +91,16 @@ pub fn pull(
     };
     RemotingCommand::request(request::PULL_MESSAGE).with_ext(header.to_ext())
 }
+
+/// The fields of a request that creates a topic.
+pub fn topic_fields<'a>(name: &'a str, queues: &'a str, perm: &'a str) -> [(&'a str, &'a str); 7] {
+    [
+        ("topic", name),
+        ("defaultTopic", "TBW102"),
+        ("readQueueNums", queues),
+        ("writeQueueNums", queues),
+        ("perm", perm),
+        ("topicFilterType", "SINGLE_TAG"),
+        ("order", "false"),
+    ]
+}

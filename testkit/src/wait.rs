@@ -25,21 +25,13 @@ where
 ///
 /// # Panics
 /// When `patience` is over; `Err` tells what was seen last.
-pub async fn until_within<T, E, F>(patience: Duration, what: &str, mut look: impl FnMut() -> F) -> T
+pub async fn until_within<T, E, F>(patience: Duration, what: &str, look: impl FnMut() -> F) -> T
 where
     E: Debug,
     F: Future<Output = Result<T, E>>,
 {
-    let deadline = Instant::now() + patience;
-    loop {
-        match look().await {
-            Ok(answer) => return answer,
-            Err(seen) if Instant::now() >= deadline => {
-                panic!("not within {patience:?}: {what}; seen last: {seen:?}")
-            }
-            Err(_) => sleep(LOOK_INTERVAL).await,
-        }
-    }
+    let last = signpost_local::retry(patience, LOOK_INTERVAL, look).await;
+    last.unwrap_or_else(|seen| panic!("not within {patience:?}: {what}; seen last: {seen:?}"))
 }
 
 /// Looks until there is an answer that is wanted, and returns it.

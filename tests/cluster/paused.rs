@@ -4,7 +4,6 @@
 use std::time::Duration;
 
 use signpost_client::LeaseKeeper;
-use signpost_testkit::wait::throughout;
 use tokio::time::{Instant, sleep_until};
 
 use crate::support::brokers::{keep, listed_until, register, renewed, status};
@@ -19,12 +18,12 @@ async fn a_paused_leader_expires_nobody_who_renews() {
     let keeper = kept_and_silent(&cluster).await;
     let (leader, term) = cluster.leader().await;
     cluster.pause(leader).await;
-    throughout(PAUSE, async || is_routed(&cluster, &keeper).await).await;
+    cluster.stay_routed(PAUSE, &["of-kept"]).await;
     let (_, newer) = cluster.leader().await;
     assert!(newer > term, "the others went on without it");
     // What the former leader thinks of its leases is five seconds old.
     cluster.resume(leader);
-    throughout(TTL + TTL / 2, async || is_routed(&cluster, &keeper).await).await;
+    cluster.stay_routed(TTL + TTL / 2, &["of-kept"]).await;
     only_the_kept_is_left(&cluster, &keeper).await;
 }
 
@@ -37,13 +36,13 @@ async fn a_leader_without_followers_expires_nobody_who_tries_to_renew() {
         cluster.pause(*follower).await;
     }
     // No quorum: heartbeats cannot be acknowledged, and all leases are overdue before it is over.
-    throughout(PAUSE, async || is_routed(&cluster, &keeper).await).await;
+    cluster.stay_routed(PAUSE, &["of-kept"]).await;
     let held = keeper.status().borrow().held_until.expect("it was registered");
     assert!(held < Instant::now(), "the lease was overdue");
     for follower in followers {
         cluster.resume(follower);
     }
-    throughout(TTL + TTL / 2, async || is_routed(&cluster, &keeper).await).await;
+    cluster.stay_routed(TTL + TTL / 2, &["of-kept"]).await;
     status(&keeper, "it renews again", |status| status.last_error.is_none()).await;
     renewed(&keeper, 2).await;
     only_the_kept_is_left(&cluster, &keeper).await;
@@ -73,21 +72,12 @@ async fn a_leader_that_stood_still_in_its_own_term_gives_every_broker_its_full_t
 
 /// A broker that has renewed; and one that never renews, which proves that the scanner works at all.
 async fn kept_and_silent(cluster: &Cluster) -> LeaseKeeper {
-    let keeper = keep(cluster.client(), "kept", &["topic"]).await;
+    let keeper = keep(cluster.client(), "kept", &["topic", "of-kept"]).await;
     let silent = register(&cluster.client(), "silent", &["topic", "of-silent"], (1, 1)).await;
     silent.expect("registered");
     cluster.until_routed("topic", true).await;
     renewed(&keeper, 1).await;
     keeper
-}
-
-/// Every replica that can answer routes the broker that renews.
-async fn is_routed(cluster: &Cluster, keeper: &LeaseKeeper) {
-    for id in cluster.up() {
-        let answered = cluster.get(id, "/v1/routes/topic?consistency=local").await;
-        let routed = answered.status == 200 && answered.text().contains("kept.test");
-        assert!(routed, "at replica {id}: {answered:?}; {:?}", *keeper.status().borrow());
-    }
 }
 
 async fn only_the_kept_is_left(cluster: &Cluster, keeper: &LeaseKeeper) {

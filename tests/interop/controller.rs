@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::support::calls::{client, messages};
 use crate::support::cluster::{Cluster, Settings};
-use crate::support::group::{NAME, TOPIC};
+use crate::support::group::{NAME, TOPIC, led_by};
 use crate::support::patient::{STEP_WITHIN, until};
 use crate::support::stock::broker::Broker;
 use crate::support::stock::clients::{Clients, Heard, PairOptions};
@@ -42,10 +42,11 @@ async fn a_stock_pair_changes_its_master_and_a_kill_loses_nothing() {
     });
     let ((), (), mut mqadmin) =
         tokio::join!(a.run(), b.run(), Mqadmin::start(&cluster, Version::Five, "mqadmin", &[]));
-    let first = in_sync(&cluster).await;
+    let first = cluster.group(STEP_WITHIN, "one is elected", |group| group.master.is_some()).await;
     let words = ["getControllerMetaData", "-a", &controllers[0].to_string()];
     mqadmin.until(&words, |said| said.out.contains("#ControllerLeaderAddress")).await;
     let (mut master, mut slave) = if is_master(&first, &a) { (a, b) } else { (b, a) };
+    led_by(&cluster, master.address, 2).await;
     // A slave copies its master's topics only every ten seconds.
     for broker in [&master, &slave] {
         broker.create_topic(TOPIC, 1).await;
@@ -62,7 +63,7 @@ async fn a_stock_pair_changes_its_master_and_a_kill_loses_nothing() {
     }
     let (client, mut lost) = (client(), BTreeSet::new());
     for cause in causes {
-        let before = in_sync(&cluster).await;
+        let before = led_by(&cluster, master.address, 2).await;
         let began = Instant::now();
         let elected = async {
             let is_elected = |group: &GroupEntry| is_master(group, &slave);
@@ -91,7 +92,7 @@ async fn a_stock_pair_changes_its_master_and_a_kill_loses_nothing() {
             _ => {}
         }
         std::mem::swap(&mut master, &mut slave);
-        in_sync(&cluster).await;
+        led_by(&cluster, master.address, 2).await;
         flowing(&clients).await;
         let again = began.elapsed();
         eprintln!("{cause}: elected after {took:.2?}, two copies again after {again:.1?}");
@@ -116,13 +117,6 @@ async fn a_stock_pair_changes_its_master_and_a_kill_loses_nothing() {
 fn is_master(group: &GroupEntry, broker: &Broker) -> bool {
     let address = broker.address.to_string();
     group.members.iter().any(|member| Some(member.id) == group.master && member.address == address)
-}
-
-async fn in_sync(cluster: &Cluster) -> GroupEntry {
-    let are_both = |group: &GroupEntry| {
-        group.members.iter().filter(|member| member.in_sync && member.alive).count() == 2
-    };
-    cluster.group(STEP_WITHIN, "both are in sync", are_both).await
 }
 
 /// A send that no slave has confirmed in time is no error to the client, but has another status.

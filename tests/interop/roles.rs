@@ -23,26 +23,26 @@ const ROUNDS: usize = 12;
 const MEMBERS: u64 = 3;
 
 /// One place in a group: a process, or none.
-struct Place {
+struct Slot {
     /// Where each of its processes listens, and registers a name; None: somewhere else each time, and they
     /// register that address.
     at: Option<SocketAddr>,
     process: Option<(ScriptedBroker, u64)>,
 }
 
-struct Group {
+struct RoleGroup {
     name: String,
-    members: Vec<Place>,
+    members: Vec<Slot>,
     /// What a stock name server knows of it.
     addresses: BTreeMap<u64, String>,
     history: Vec<String>,
 }
 
-impl Group {
+impl RoleGroup {
     async fn step(&mut self, random: &mut Random, cluster: &mut Cluster, servers: &[SocketAddr]) {
-        let at = random.below(self.members.len() as u64) as usize;
+        let at = random.below(self.members.len());
         let own_id = at as u64 + 1;
-        let Place { at, process } = &mut self.members[at];
+        let Slot { at, process } = &mut self.members[at];
         let steps = match process {
             None => &["slave", "slave", "master"][..],
             Some(_) => &["master", "slave", "again", "crash", "leave"],
@@ -89,14 +89,14 @@ async fn replicas_and_a_stock_name_server_list_the_same_addresses() {
     eprintln!("{SEED}={seed}");
     let mut random = Random::fork(seed, 0);
     let client = client();
-    let mut member = |has_name: bool| Place { at: has_name.then(|| cluster.port()), process: None };
-    let group = |number| Group {
+    let mut member = |has_name: bool| Slot { at: has_name.then(|| cluster.port()), process: None };
+    let group = |number| RoleGroup {
         name: format!("g{number:02}"),
         members: (0..MEMBERS).map(|_| member(number % 2 == 1)).collect(),
         addresses: BTreeMap::new(),
         history: Vec::new(),
     };
-    let mut groups: Vec<Group> = (0..GROUPS).map(group).collect();
+    let mut groups: Vec<RoleGroup> = (0..GROUPS).map(group).collect();
     for _ in 0..ROUNDS {
         for group in &mut groups {
             group.step(&mut random, &mut cluster, servers).await;
@@ -104,7 +104,7 @@ async fn replicas_and_a_stock_name_server_list_the_same_addresses() {
         for server in servers {
             until("each group has the addresses of a stock name server's", || async {
                 let info = fetch(&client, server, request::GET_BROKER_CLUSTER_INFO).await?;
-                for Group { name, addresses, history, .. } in &groups {
+                for RoleGroup { name, addresses, history, .. } in &groups {
                     let listed = info["brokerAddrTable"][name].get("brokerAddrs");
                     if *listed.unwrap_or(&json!({})) != json!(addresses) {
                         return Err(format!(

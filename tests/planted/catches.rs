@@ -6,7 +6,7 @@ use std::time::Instant;
 use futures_util::{StreamExt as _, stream};
 use signpost_raft::planted::Bug;
 
-use crate::programs::{Ended, Programs};
+use crate::programs::{Programs, TestRun};
 
 /// As many tests at once: the machine's processors are few, and some tests have times to keep.
 const AT_ONCE: usize = 2;
@@ -107,7 +107,7 @@ async fn each_planted_bug_makes_a_test_fail_that_passes_without_it() {
 
     let (mut rows, mut wrong) = (BTreeMap::new(), Vec::new());
     // The simulation goes through its own list, and tells of each which seed found it.
-    let Ended { said, tail, .. } = programs.run("simulation", &["planted"], None).await;
+    let TestRun { said, tail, .. } = programs.run("simulation", &["planted"], None).await;
     for name in Bug::ALL.into_iter().filter(|bug| by(*bug).is_none()).map(Bug::name) {
         let told = format!("{name} found by seed ");
         match said.lines().find_map(|line| line.strip_prefix(&told)?.split_once(" says ")) {

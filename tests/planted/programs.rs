@@ -19,7 +19,7 @@ const PATIENCE: Duration = Duration::from_secs(240);
 pub(crate) struct Programs(BTreeMap<String, (PathBuf, PathBuf)>);
 
 #[derive(Debug)]
-pub(crate) struct Ended {
+pub(crate) struct TestRun {
     pub(crate) passed: bool,
     pub(crate) said: String,
     /// The end of what it said.
@@ -63,7 +63,7 @@ impl Programs {
     ///
     /// # Panics
     /// When there is no such program, or it does not start.
-    pub(crate) async fn run(&self, target: &str, arguments: &[&str], bug: Option<Bug>) -> Ended {
+    pub(crate) async fn run(&self, target: &str, arguments: &[&str], bug: Option<Bug>) -> TestRun {
         let (path, package) =
             self.0.get(target).unwrap_or_else(|| panic!("no program {target} was built"));
         let log = tempfile::NamedTempFile::new().expect("a temporary file");
@@ -73,6 +73,6 @@ impl Programs {
         command.env_remove(PLANTED).envs(bug.map(|bug| (PLANTED, bug.name())));
         let mut process = Process::start(target, command, log.path()).expect("it starts");
         let passed = timeout(PATIENCE, process.wait()).await.is_ok_and(|status| status.success());
-        Ended { passed, said: process.log(), tail: process.log_tail(), took: begun.elapsed() }
+        TestRun { passed, said: process.log(), tail: process.log_tail(), took: begun.elapsed() }
     }
 }

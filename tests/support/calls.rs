@@ -4,9 +4,8 @@ use std::fmt::Display;
 use std::time::Duration;
 
 use serde_json::Value;
-use signpost_remoting::body::{RegisterBody, TopicConfig, json};
+use signpost_remoting::body::json;
 use signpost_remoting::message::StoredMessage;
-use signpost_remoting::namesrv::RegisterBrokerHeader;
 use signpost_remoting::pull::PullResponse;
 use signpost_remoting::{Client, ClientOptions, ExtFields, RemotingCommand, request, response};
 use signpost_testkit::requests;
@@ -52,24 +51,11 @@ pub(crate) fn refusal(answer: &RemotingCommand) -> String {
     format!("code {}: {}", answer.code, answer.remark.as_deref().unwrap_or_default())
 }
 
-/// The registration of a 4.9 broker that has these topics.
-pub(crate) fn register_broker(header: &RegisterBrokerHeader, topics: &[&str]) -> RemotingCommand {
-    let topics = topics.iter().map(|topic| ((*topic).to_owned(), TopicConfig::default())).collect();
-    let body = RegisterBody { topics, ..RegisterBody::default() }.encode_json(409);
-    RemotingCommand::request(request::REGISTER_BROKER).with_ext(header.to_ext()).with_body(body)
-}
-
 /// Creates or changes a topic at one broker, as `mqadmin updateTopic -b` does.
 pub(crate) fn update_topic(topic: &str, read: u32, write: u32, perm: u32) -> RemotingCommand {
-    let ext = ExtFields::new()
-        .with("topic", topic)
-        .with("defaultTopic", "TBW102")
-        .with("readQueueNums", read)
-        .with("writeQueueNums", write)
-        .with("perm", perm)
-        .with("topicFilterType", "SINGLE_TAG")
-        .with("topicSysFlag", 0)
-        .with("order", false);
+    let (read, perm) = (read.to_string(), perm.to_string());
+    let ext = ExtFields::from_iter(requests::topic_fields(topic, &read, &perm));
+    let ext = ext.with("writeQueueNums", write).with("topicSysFlag", 0);
     RemotingCommand::request(request::UPDATE_AND_CREATE_TOPIC).with_ext(ext)
 }
 

@@ -4,14 +4,14 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use signpost_remoting::client::{Cause, InvokeError};
-use signpost_remoting::namesrv::{BrokerIdentityHeader, RegisterBrokerHeader};
-use signpost_remoting::{Client, RemotingCommand, request, response};
+use signpost_remoting::{Client, RemotingCommand, response};
+use signpost_testkit::stock_broker::Stock;
 use signpost_testkit::wait::{PATIENCE, until};
 use tokio::net::TcpListener;
 use tokio::time::Instant;
 
 use super::brokers::CLUSTER;
-use super::calls::{client, register_broker};
+use super::calls::client;
 use super::cluster::Cluster;
 
 /// From the end of a process to its absence from every replica that is up. The goal is 1.5 s; this is a
@@ -70,33 +70,21 @@ impl ScriptedBroker {
 
     /// Registers under this id with all of its name servers.
     pub(crate) async fn register(&self, id: u64) {
-        self.tell(self.registration(id)).await;
+        self.tell(self.described(id).registration()).await;
     }
 
-    /// Its registration under this id.
-    pub(crate) fn registration(&self, id: u64) -> RemotingCommand {
-        let header = RegisterBrokerHeader {
-            broker_name: self.name.clone(),
-            broker_addr: self.address.clone(),
-            cluster_name: CLUSTER.into(),
-            broker_id: id,
-            heartbeat_timeout_ms: self.lease.map(|lease| lease.as_millis() as i64),
-            ..RegisterBrokerHeader::default()
-        };
+    /// How it describes itself under this id.
+    pub(crate) fn described(&self, id: u64) -> Stock {
         // Two topics: a first registration of one alone is refused.
-        register_broker(&header, &[&self.name, "shared"])
+        let mut stock = Stock::new(&self.name, &[&self.name, "shared"]);
+        stock.header.cluster_name = CLUSTER.into();
+        stock.header.heartbeat_timeout_ms = self.lease.map(|lease| lease.as_millis() as i64);
+        stock.at(&self.address).with_id(id)
     }
 
     /// Takes itself away at all of its name servers.
     pub(crate) async fn unregister(&self, id: u64) {
-        let header = BrokerIdentityHeader {
-            broker_name: self.name.clone(),
-            broker_addr: self.address.clone(),
-            cluster_name: CLUSTER.into(),
-            broker_id: id,
-        };
-        let command = RemotingCommand::request(request::UNREGISTER_BROKER);
-        self.tell(command.with_ext(header.to_ext())).await;
+        self.tell(self.described(id).unregistration()).await;
     }
 
     /// Ends it, as kill -9 does: its host refuses connections and closes those that there are.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use signpost_remoting::{Client, ClientOptions};
 use signpost_testkit::nonsense::request;
-use signpost_testkit::random::Random;
+use signpost_testkit::random::seeded;
 
 use crate::support::Stage;
 
@@ -36,7 +36,7 @@ const BODIES: [&str; 3] = [
 
 #[tokio::test]
 async fn nonsense_is_answered_and_harms_nobody() {
-    let mut random = Random::of_environment();
+    let mut random = seeded();
     let stage = Stage::with_messages("Good", 0, &["before"]).await;
     let consumer = stage.member("good", "c", &["Good"]).await;
     let peer = Client::new(ClientOptions::default());

@@ -37,19 +37,6 @@ pub fn text(answer: &RemotingCommand) -> String {
     String::from_utf8(answer.body.to_vec()).unwrap()
 }
 
-/// The fields of a request that creates a topic.
-pub fn topic_fields<'a>(name: &'a str, queues: &'a str, perm: &'a str) -> [(&'a str, &'a str); 7] {
-    [
-        ("topic", name),
-        ("defaultTopic", "TBW102"),
-        ("readQueueNums", queues),
-        ("writeQueueNums", queues),
-        ("perm", perm),
-        ("topicFilterType", "SINGLE_TAG"),
-        ("order", "false"),
-    ]
-}
-
 /// A send with this request code. [`send`] has the usual one.
 pub fn command(code: i32, header: &SendHeader, body: impl Into<bytes::Bytes>) -> RemotingCommand {
     RemotingCommand::request(code).with_ext(header.encode(code)).with_body(body)

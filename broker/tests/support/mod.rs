@@ -13,8 +13,9 @@ use signpost_remoting::message::StoredMessage;
 use signpost_testkit::wait::until_within;
 use tempfile::TempDir;
 
-pub use clients::{Peer, batch_of, command, header, header_with, text, topic_fields};
+pub use clients::{Peer, batch_of, command, header, header_with, text};
 pub use names::{Asked, Names};
+pub use signpost_testkit::requests::topic_fields;
 
 pub const SOON: Duration = Duration::from_secs(10);
 

@@ -101,11 +101,8 @@ impl Injector<'_> {
         loop {
             let waited = self.end.run_until_cancelled(sleep(random.millis(gap.0, gap.1))).await;
             self.revive(target).await?;
-            let (Some(()), Some(action)) = (waited, round.pop()) else { return Ok(()) };
-            if round.is_empty() {
-                round = actions.to_vec();
-                random.shuffle(&mut round);
-            }
+            let next = waited.and(random.deal(&mut round, actions));
+            let Some(action) = next else { return Ok(()) };
             let what = format!("{} {action}", self.role(target).await);
             let (began, hold) = (self.history.now(), random.millis(hold.0, hold.1));
             let struck = Struck { began, hold, process: target.name.clone(), what };

@@ -147,7 +147,7 @@ impl ClientSession {
     /// The same at any replica.
     pub(super) async fn call_any(&mut self, call: Call, patience: Duration) -> Option<Answer> {
         let replicas = (self.settings.http)();
-        let replica = replicas.get(self.random.below(replicas.len() as u64) as usize)?;
+        let replica = replicas.get(self.random.below(replicas.len()))?;
         self.call(replica, call, patience).await
     }
 

@@ -107,7 +107,7 @@ fn hash(text: &str) -> u32 {
 
 #[cfg(test)]
 mod tests {
-    use signpost_testkit::random::Random;
+    use signpost_testkit::random::seeded;
 
     use super::*;
 
@@ -148,17 +148,17 @@ mod tests {
 
     #[test]
     fn each_queue_has_one_member_whatever_order_each_is_told() {
-        let mut random = Random::of_environment();
+        let mut random = seeded();
         for _ in 0..200 {
             let brokers = &["r@a", "r@b", "r@c"][..random.below(4)];
             let mut queues = queues(brokers, random.below(13) as u32);
             let all = queues.clone();
-            let ids: Vec<_> = (0..=random.below(9)).map(|_| random.number().to_string()).collect();
+            let ids: Vec<_> = (0..=random.below(9)).map(|_| random.next().to_string()).collect();
             for allocation in stock() {
                 let (mut members, mut shares) = (ids.clone(), Vec::new());
                 for me in &ids {
-                    members.sort_by_cached_key(|_| random.number());
-                    queues.sort_by_cached_key(|_| random.number());
+                    members.sort_by_cached_key(|_| random.next());
+                    queues.sort_by_cached_key(|_| random.next());
                     shares.push(allocation.share(me, members.clone(), queues.clone()));
                 }
                 let mut together = shares.concat();

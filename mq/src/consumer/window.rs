@@ -142,7 +142,7 @@ impl<T> Window<T> {
 mod tests {
     use std::collections::BTreeSet;
 
-    use signpost_testkit::random::Random;
+    use signpost_testkit::random::seeded;
 
     use super::*;
 
@@ -155,7 +155,7 @@ mod tests {
     /// Pulls, deliveries, outcomes in any order, and restarts from the progress, as after a crash or a lost lock.
     #[test]
     fn progress_skips_nothing_and_the_limits_and_the_order_hold() {
-        let mut random = Random::of_environment();
+        let mut random = seeded();
         for _ in 0..300 {
             let in_order = random.one_in(2);
             let limit = Amount { messages: 1 + random.below(20), bytes: 1 + random.below(200) };

@@ -7,7 +7,6 @@ mod groups;
 mod samples;
 #[cfg(test)]
 mod scene;
-pub mod stock_broker;
 
 use std::collections::BTreeMap;
 use std::future::ready;

@@ -37,6 +37,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use signpost_raft::log_limit::LogLimit;
 use signpost_remoting::connection::{CloseReason, Ended};
 use signpost_remoting::{
     Connection, ExtFields, Handler, OtherProtocol, Prepared, Ready, RemotingCommand, Reply,
@@ -48,7 +49,6 @@ use self::cluster_info::ClusterInfoCache;
 use self::registration::Registrations;
 use crate::config::RemotingConfig;
 use crate::errors::ServiceError;
-use crate::log_limit::LogLimit;
 use crate::service::NameService;
 
 /// The reply to a request, unless that is refused at once.

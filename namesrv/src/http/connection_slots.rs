@@ -6,10 +6,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use signpost_raft::log_limit::LogLimit;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 use tokio::time::timeout;
-
-use crate::log_limit::LogLimit;
 
 /// Connections that are accepted when all slots are taken.
 const EXTRA: usize = 64;

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
+use signpost_raft::log_limit::LogLimit;
 use signpost_remoting::SigningKey;
 use tokio::time::Instant;
 
@@ -18,7 +19,6 @@ use crate::access::{
 use crate::alarms::{Alarms, SECRETS_KEY};
 use crate::answers::ReplicaAccess;
 use crate::errors::{ServiceError, Unavailable};
-use crate::log_limit::LogLimit;
 use crate::machine::PublishedTables;
 
 pub(crate) struct AccessControl {

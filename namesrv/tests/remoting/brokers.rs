@@ -5,10 +5,10 @@ use std::io::Write as _;
 
 use flate2::Compression;
 use flate2::write::ZlibEncoder;
-use signpost_namesrv::fake_log::stock_broker::{Stock, stock};
 use signpost_remoting::body::DataVersion;
 use signpost_remoting::body::registration::crc32;
 use signpost_remoting::{HeaderKind, RemotingCommand};
+use signpost_testkit::stock_broker::{Stock, stock};
 
 use crate::kv::put;
 use crate::replica::{NEW, Replica, look_up, request, text};

@@ -3,7 +3,7 @@
 use signpost_namesrv::config::NodeConfig;
 use signpost_remoting::{HeaderKind, RemotingCommand};
 use signpost_testkit::logs::listen;
-use signpost_testkit::random::Random;
+use signpost_testkit::random::seeded;
 use signpost_testkit::{assert_contains, nonsense};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
@@ -82,7 +82,7 @@ const BODIES: [&str; 2] = [
 /// beyond what it may ask for.
 #[tokio::test]
 async fn nonsense_is_answered_and_harms_nobody() {
-    let mut random = Random::of_environment();
+    let mut random = seeded();
     let fields: Vec<&str> = FIELDS.split(' ').collect();
     let replica = Replica::start().await;
     replica.master("good", &["T", "U"]);

@@ -19,7 +19,7 @@ pub(crate) struct Generator {
 
 impl Generator {
     pub(crate) fn new(seed: u64) -> Self {
-        Self { random: Random::new(seed), old_bases: Vec::new() }
+        Self { random: Random(seed), old_bases: Vec::new() }
     }
 
     /// A third of the commands name who has asked for them.
@@ -63,7 +63,7 @@ impl Generator {
                 let expire = Expire { key, epoch, cause: ExpiryCause::Silent };
                 match self.random.one_in(2) {
                     true => RouteCommand::Expire(expire),
-                    false => RouteCommand::ExpireAt { expire, time_ms: self.random.number() },
+                    false => RouteCommand::ExpireAt { expire, time_ms: self.random.next() },
                 }
             }
             74..80 => RouteCommand::SetWritePermission {
@@ -90,7 +90,7 @@ impl Generator {
                 key: self.topic(),
                 if_index: self.if_index(tables),
             },
-            99 => RouteCommand::SetClusterVersion(self.random.below(5) as u32),
+            99 => RouteCommand::SetClusterVersion(self.random.below(5)),
             100..106 => {
                 // Often the index at which the name was last drained, if that has changed its row.
                 let broker = self.name();
@@ -98,7 +98,7 @@ impl Generator {
                 let change = match self.random.below(6) {
                     0..3 => DrainChange::Begin { for_ms: 5, reason: "r".into() },
                     3 => DrainChange::End,
-                    _ => DrainChange::Count { counted, left_ms: self.below(2) },
+                    _ => DrainChange::Count { counted, left_ms: self.random.below(2) },
                 };
                 RouteCommand::ChangeDrain { broker, change }
             }
@@ -145,11 +145,11 @@ impl Generator {
     fn proof(&mut self) -> Proof {
         match self.random.below(5) {
             0..2 => {
-                let secret = vec![self.random.below(2) as u8].into();
+                let secret = vec![self.random.below(2)].into();
                 Proof::SigningKey { access_key: self.pick(&["k0", "k1"]).into(), secret }
             }
             2 => Proof::Certificate { name: "c".into() },
-            3 => Proof::Token { sha256: [self.random.below(2) as u8; 32] },
+            3 => Proof::Token { sha256: [self.random.below(2); 32] },
             _ => Proof::Network { network: "10.0.0.0/8".into() },
         }
     }
@@ -165,7 +165,9 @@ impl Generator {
         let base = match (self.random.below(16), live) {
             (0..8, _) | (8..14, None) => None,
             (8..14, Some(live)) => Some(live.base()),
-            (14, _) => Some(Base { epoch: self.below(300), content_digest: self.random.number() }),
+            (14, _) => {
+                Some(Base { epoch: self.random.below(300), content_digest: self.random.next() })
+            }
             _ if self.old_bases.is_empty() => None,
             _ => Some(self.old_bases[self.random.below(self.old_bases.len())]),
         };
@@ -205,7 +207,7 @@ impl Generator {
 
     fn patch(&mut self, tables: &RouteTables) -> Patch {
         let key = self.live_key(tables);
-        let any = Claim { incarnation: 1 + self.below(3), seq: 1 + self.below(4) };
+        let any = Claim { incarnation: 1 + self.random.below(3), seq: 1 + self.random.below(4) };
         let claim = self.claim(tables, &key).unwrap_or(any);
         let topics: BTreeMap<_, _> = (0..self.random.below(3))
             .map(|_| (self.topic(), if self.random.one_in(3) { None } else { Some(self.queues()) }))
@@ -228,7 +230,9 @@ impl Generator {
             9.. => Claim { incarnation: incarnation + 1, seq: 1 },
             6 => Claim { incarnation, seq },
             7 => Claim { incarnation, seq: seq.saturating_sub(1) },
-            _ => Claim { incarnation: self.below(incarnation + 1), seq: self.below(9) },
+            _ => {
+                Claim { incarnation: self.random.below(incarnation + 1), seq: self.random.below(9) }
+            }
         };
         Some(claim)
     }
@@ -236,7 +240,7 @@ impl Generator {
     fn epoch(&mut self, tables: &RouteTables, key: &BrokerKey) -> u64 {
         match tables.registration(key) {
             Some(live) if !self.random.one_in(5) => live.epoch,
-            _ => self.below(200),
+            _ => self.random.below(200),
         }
     }
 
@@ -260,12 +264,8 @@ impl Generator {
         if live.is_empty() || self.random.one_in(5) { self.key() } else { self.pick(&live) }
     }
 
-    fn below(&mut self, bound: u64) -> u64 {
-        self.random.number() % bound
-    }
-
     fn pick<T: Clone>(&mut self, choices: &[T]) -> T {
-        choices[self.random.below(choices.len())].clone()
+        self.random.pick(choices).clone()
     }
 
     fn cluster(&mut self) -> String {
@@ -282,7 +282,7 @@ impl Generator {
 
     fn queues(&mut self) -> QueueConfig {
         QueueConfig {
-            read_queues: 4 * (1 + self.random.below(2) as u32),
+            read_queues: 4 * (1 + self.random.below(2)),
             write_queues: 4,
             perm: self.pick(&[2, 4, 6, 7]),
             sys_flag: 0,
@@ -292,8 +292,8 @@ impl Generator {
 
     fn data_version(&mut self) -> DataVersion {
         DataVersion {
-            timestamp: self.random.below(3) as i64,
-            counter: self.random.below(3) as i64,
+            timestamp: self.random.below(3),
+            counter: self.random.below(3),
             state_version: i64::from(self.random.one_in(6)),
         }
     }

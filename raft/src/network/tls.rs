@@ -7,16 +7,11 @@
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
-use parking_lot::Mutex;
 use signpost_tls::{AcceptedStream, PortSecurity, ServerCheck, TlsClient, TlsKeys};
-use tokio::time::Instant;
 
 use super::{Listener, Network, NetworkFuture, Stream};
-
-/// The log mentions at most once in this time that plain text is spoken because of a certificate.
-const SILENCE: Duration = Duration::from_secs(30);
+use crate::log_limit::LogLimit;
 
 /// Makes a replica dial its peers, and accept them, as `security` says.
 ///
@@ -40,15 +35,14 @@ pub fn secured_dialling(network: Arc<dyn Network>, security: &PortSecurity) -> A
     let Some(keys) = security.keys() else { return network };
     let client = TlsClient::new(keys.clone(), ServerCheck::Replica);
     let needs_tls = security.needs_tls();
-    Arc::new(TlsNetwork { network, client, needs_tls, warned_at: Mutex::default() })
+    Arc::new(TlsNetwork { network, client, needs_tls, warnings: LogLimit::default() })
 }
 
 struct TlsNetwork {
     network: Arc<dyn Network>,
     client: TlsClient,
     needs_tls: bool,
-    /// When the log last mentioned a wrong certificate.
-    warned_at: Mutex<Option<Instant>>,
+    warnings: LogLimit<30>,
 }
 
 impl Network for TlsNetwork {
@@ -77,9 +71,7 @@ impl Network for TlsNetwork {
 
 impl TlsNetwork {
     fn warn(&self, error: &io::Error) {
-        let mut warned_at = self.warned_at.lock();
-        if warned_at.is_none_or(|at| at.elapsed() >= SILENCE) {
-            *warned_at = Some(Instant::now());
+        if self.warnings.allows() {
             tracing::warn!(
                 %error,
                 "plain text is spoken with another replica, because TLS with it fails: until that is repaired, replicas \

@@ -7,6 +7,7 @@ mod cluster;
 mod dead_leader;
 mod large_entries;
 mod log_size;
+#[path = "../../src/store/tests/words.rs"]
 mod machine;
 mod membership;
 mod network;

@@ -2,7 +2,7 @@
 //! that were acknowledged. How they are made: `signpost_testkit::power_cut`.
 #![cfg(target_os = "linux")]
 
-#[path = "../replica/machine.rs"]
+#[path = "../../src/store/tests/words.rs"]
 #[allow(dead_code, reason = "other tests need more of it")]
 mod machine;
 

@@ -27,7 +27,7 @@ pub(crate) fn of(decoder: &Decoder, seed: u64) -> Vec<Vec<u8>> {
     let rng = TestRng::from_seed(RngAlgorithm::ChaCha, &seed.to_le_bytes().repeat(4));
     let config = Config { failure_persistence: None, ..Config::default() };
     let mut runner = TestRunner::new_with_rng(config, rng);
-    let mut all = damaged(&decoder.good, Random::new(seed));
+    let mut all = damaged(&decoder.good, Random(seed));
     let of_form = match decoder.form {
         Form::Json => json().boxed(),
         Form::Fields => fields(&String::from_utf8_lossy(&decoder.good)).boxed(),

@@ -136,7 +136,7 @@ impl FakeCluster {
     pub fn client_starting_at(&self, start: usize, options: Options) -> Client {
         let mut names = self.names();
         // The seed's first number chooses from the list: here its first entry.
-        let seed = (0..).find(|seed| Random::new(*seed).below(names.len()) == 0);
+        let seed = (0..).find(|seed| Random(*seed).below(names.len()) == 0);
         names.rotate_left(start);
         let options = Options { seed, ..options };
         Client::with_dialer(names, options, Arc::new(self.clone())).expect("sound names")

@@ -71,7 +71,7 @@ pub fn failures(
     let mut failures = Vec::new();
     for (seed, acknowledgements) in (0..).zip(acknowledgements) {
         let mut replay = Replay::new(&root.join(DATA), &root.join(ACKNOWLEDGED));
-        let mut random = Random::new(seed);
+        let mut random = Random(seed);
         replay.run(&events, acknowledgements, &mut random);
         let image = root.join(format!("image-{seed}"));
         replay.write_image(&image, &mut random);

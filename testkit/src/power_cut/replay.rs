@@ -238,7 +238,7 @@ mod tests {
         events.extend(whole(Call::Sync { file: 4 }, 0));
         events.extend(whole(write(3), 1));
         let mut replay = Replay::new(Path::new("/data"), Path::new("/acknowledged"));
-        replay.run(&events, 1, &mut Random::new(0));
+        replay.run(&events, 1, &mut Random(0));
         assert_eq!(replay.inodes[replay.names[Path::new("/data/new")]].durable, [7]);
     }
 }

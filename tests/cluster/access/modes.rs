@@ -122,7 +122,7 @@ fn registering(
     client: &RemotingClient,
     broker: &ScriptedBroker,
 ) -> Load<Option<String>> {
-    let tools = (client.clone(), cluster.name_servers(), broker.registration(0));
+    let tools = (client.clone(), cluster.name_servers(), broker.described(0).registration());
     // No answer is no refusal: brokers try again, too.
     Load::with(tools, 3, |(client, servers, registration), server, _| async move {
         let answer = ask(&client, servers[server as usize], registration).await;

@@ -9,13 +9,13 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use serde_json::json;
-use signpost_remoting::namesrv::RegisterBrokerHeader;
 use signpost_remoting::{Client, request};
 use signpost_testkit::needs::{Need, skipped};
+use signpost_testkit::stock_broker::Stock;
 use signpost_testkit::wait::{throughout, until};
 
 use self::browser::{Browser, ENTER};
-use crate::support::calls::{client, messages, offset_request, register_broker};
+use crate::support::calls::{client, messages, offset_request};
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::group::insist;
 
@@ -67,15 +67,10 @@ impl Scene {
 
     /// Registers the broker with the odd name. Replicas do not call it, because its address is no IP address.
     async fn register_odd(&self, cluster: &str, broker_id: u64) {
-        let header = RegisterBrokerHeader {
-            broker_name: ODD_BROKER.into(),
-            broker_addr: format!("<xss>{broker_id}:10911"),
-            cluster_name: cluster.into(),
-            broker_id,
-            ..RegisterBrokerHeader::default()
-        };
         // A first registration of one topic is refused, and a deleted one does not count.
-        let registration = register_broker(&header, &[ODD_TOPIC, "one", "two"]);
+        let mut stock = Stock::new(ODD_BROKER, &[ODD_TOPIC, "one", "two"]).with_id(broker_id);
+        (stock.header.cluster_name, stock.header.ha_server_addr) = (cluster.into(), String::new());
+        let registration = stock.at(&format!("<xss>{broker_id}:10911")).registration();
         insist(&self.client, self.cluster.remoting(self.at), registration).await;
     }
 

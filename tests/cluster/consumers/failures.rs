@@ -20,14 +20,14 @@ const TOPIC: &str = "orders";
 const QUEUES: usize = 6;
 
 /// Sends messages while something else happens.
-struct Load {
+struct SendLoad {
     mq: Client,
     /// The bodies that brokers have acknowledged.
     sent: RefCell<BTreeSet<String>>,
     tried: Cell<usize>,
 }
 
-impl Load {
+impl SendLoad {
     /// Sends while `work` runs, and then until 30 more are acknowledged.
     async fn during(&self, work: impl Future<Output = ()>) {
         let (producer, is_done) = (program::producer(&self.mq), Cell::new(false));
@@ -107,7 +107,7 @@ async fn groups_lose_nothing_whoever_comes_stops_or_is_killed() {
     let (mut broker_b, address) = cluster.broker_with("broker-b", &[]).await;
     let mq = program::connect(&cluster.namesrv()).await;
     program::create(&mq, TOPIC, 3, 2).await;
-    let load = Load { mq: mq.clone(), sent: RefCell::default(), tried: Cell::new(0) };
+    let load = SendLoad { mq: mq.clone(), sent: RefCell::default(), tried: Cell::new(0) };
     let mut any = Members::new(&mq, "concurrent", TOPIC, false);
     let mut ordered = Members::new(&mq, "ordered", TOPIC, true);
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use itertools::Itertools as _;
 use signpost_remoting::request;
-use signpost_testkit::random::{Random, number_from};
+use signpost_testkit::random::{Random, number_from, seeded};
 use signpost_testkit::requests::command;
 use signpost_testkit::wait::{until, until_seen};
 use tokio::time::sleep;
@@ -29,7 +29,7 @@ const LIFE_BITS: usize = 11;
 
 #[tokio::test]
 async fn released_data_opens_whole_after_starts_that_were_killed() {
-    let mut random = Random::of_environment();
+    let mut random = seeded();
     for _ in 0..number_from("SIGNPOST_ROUNDS").unwrap_or(ROUNDS) {
         let site = Site::new().await;
         let data = site.dir.path().join("data");

@@ -64,7 +64,10 @@ async fn served() -> String {
         until("messages are read", || messages(&client, broker, "orders", queue)).await;
     }
     let stock = ScriptedBroker::start("stock", &[]).await;
-    until("a replica answers", || ask(&client, cluster.remoting(1), stock.registration(0))).await;
+    until("a replica answers", || {
+        ask(&client, cluster.remoting(1), stock.described(0).registration())
+    })
+    .await;
     let group = ConsumerData { group_name: "g".to_owned(), ..ConsumerData::default() };
     let heartbeat =
         Heartbeat { client_id: "c".to_owned(), consumer_data_set: vec![group], ..<_>::default() };

@@ -4,16 +4,13 @@
 //! ports of loopback, and its volumes by directories.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use signpost_local::plan::ReplicaPlan;
-use signpost_local::ports::Ports;
 use signpost_local::process;
-use tempfile::TempDir;
 use yaml_rust2::{Yaml, YamlLoader};
 
-use crate::support::cluster::{MachineGuard, share_machine};
+use crate::support::cluster::{Cluster, Settings};
 use crate::support::process::Process;
 
 /// What a container is started with.
@@ -126,23 +123,22 @@ pub(super) struct Engine {
     running: BTreeMap<u64, Process>,
     containers: BTreeMap<u64, Container>,
     addresses: BTreeMap<String, ReplicaPlan>,
-    dir: TempDir,
-    ports: Ports,
-    _machine: MachineGuard,
+    /// A cluster without replicas, for its directory and its ports.
+    place: Cluster,
 }
 
 impl Engine {
     pub(super) async fn new() -> Self {
-        let (running, containers, addresses, ports) = Default::default();
-        let dir = tempfile::tempdir().expect("a directory");
-        Self { running, containers, addresses, dir, ports, _machine: share_machine().await }
+        let (running, containers, addresses) = Default::default();
+        let place = Cluster::prepare(Settings { replicas: 0, ..Settings::default() }).await;
+        Self { running, containers, addresses, place }
     }
 
     /// Starts those of these containers that do not run, and ends all that are not among them.
     pub(super) fn apply(&mut self, containers: BTreeMap<u64, Container>) {
         self.running.retain(|id, _| containers.contains_key(id));
         for container in containers.values() {
-            let free = || ReplicaPlan::on_loopback(&mut self.ports).expect("ports");
+            let free = || ReplicaPlan::new(self.place.port(), self.place.port(), self.place.port());
             self.addresses.entry(container.host.clone()).or_insert_with(free);
         }
         self.containers = containers;
@@ -152,7 +148,7 @@ impl Engine {
                 let program = Path::new(env!("CARGO_BIN_EXE_signpost"));
                 let mut command = process::signpost(program, &[], &args);
                 command.envs(self.variables(*id));
-                let log = self.dir.path().join(format!("{id}.log"));
+                let log = self.place.path(&format!("{id}.log"));
                 self.running.insert(*id, Process::start(&container.host, command, &log));
             }
         }
@@ -164,9 +160,7 @@ impl Engine {
     }
 
     pub(super) fn volume(&self, name: &str) -> PathBuf {
-        let path = self.dir.path().join(name);
-        fs::create_dir_all(&path).expect("a directory");
-        path
+        self.place.directory(name)
     }
 
     pub(super) fn addresses(&self, id: u64) -> &ReplicaPlan {
@@ -196,7 +190,7 @@ impl Engine {
         for (path, volume) in &self.containers[&id].volumes {
             text = text.replace(path, &self.volume(volume).display().to_string());
         }
-        let is_outside = |value: &str| !Path::new(value).starts_with(self.dir.path());
+        let is_outside = |value: &str| !Path::new(value).starts_with(self.place.path(""));
         let mut paths = text.split([' ', '=']).filter(|value| value.starts_with('/'));
         assert!(!paths.any(is_outside), "{text} names a path that is on no volume");
         text

@@ -85,8 +85,8 @@ pub(crate) fn topic_name(number: u64) -> String {
 
 pub(crate) fn some_config(random: &mut Random, flag: i32) -> TopicConfig {
     TopicConfig {
-        read_queue_nums: 1 + random.below(16) as i32,
-        write_queue_nums: 1 + random.below(16) as i32,
+        read_queue_nums: 1 + random.below(16),
+        write_queue_nums: 1 + random.below(16),
         perm: *random.pick(&[6, 6, 6, 4, 2, 7]),
         topic_sys_flag: flag,
         ..TopicConfig::default()

@@ -298,8 +298,8 @@ const KINDS: [&str; 6] = ["sync", "async", "oneway", "ordered", "delayed", "batc
 /// Bodies that a wire, a store or a compression may spoil, each with each way to send it. The largest goes once.
 fn bodies_and_kinds() -> Vec<(&'static str, Bytes, &'static str)> {
     let repeating = |bytes: usize| -> Bytes { (0..bytes).map(|n| (n / 7 % 251) as u8).collect() };
-    let mut random = Random::new(1);
-    let mut noise = |bytes: usize| -> Bytes { (0..bytes).map(|_| random.number() as u8).collect() };
+    let mut random = Random(1);
+    let mut noise = |bytes: usize| -> Bytes { (0..bytes).map(|_| random.next() as u8).collect() };
     let half = LARGEST_BYTES / 2;
     let small = [
         ("zero", Bytes::from_static(&[0])),

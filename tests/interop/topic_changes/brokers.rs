@@ -28,7 +28,7 @@ impl Trouble {
 }
 
 #[derive(Debug)]
-pub(crate) struct Broker {
+pub(crate) struct TestBroker {
     pub(crate) name: String,
     /// Where producers and consumers reach it.
     pub(crate) address: SocketAddr,
@@ -40,7 +40,7 @@ pub(crate) struct Broker {
     proxies: [Proxy; 2],
 }
 
-impl Broker {
+impl TestBroker {
     pub(crate) async fn start(cluster: &mut Cluster, name: &str, makes_topics: bool) -> Self {
         let address = cluster.port();
         // A client that is given one address keeps to it, as with a load balancer.

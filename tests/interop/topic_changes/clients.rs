@@ -7,7 +7,7 @@ use signpost_client::{CallError, ReadMode};
 use signpost_remoting::{Client, InvokeError, RemotingCommand, request, response};
 use signpost_testkit::requests::command;
 
-use super::brokers::Broker;
+use super::brokers::TestBroker;
 use super::model::{Fault, Table, View, differences};
 use super::plan::TOPICS;
 use super::share::Queues;
@@ -59,7 +59,11 @@ impl Caller<'_> {
 }
 
 /// The queues of a topic in the broker's own table. `None` means that it has no such topic.
-async fn queues(client: &Client, broker: &Broker, topic: &str) -> Result<Option<Queues>, String> {
+async fn queues(
+    client: &Client,
+    broker: &TestBroker,
+    topic: &str,
+) -> Result<Option<Queues>, String> {
     let asked = command(request::GET_TOPIC_CONFIG, &[("topic", topic), ("lo", "true")]);
     let answer = ask(client, broker.address, asked).await?;
     match answer.code {
@@ -75,7 +79,7 @@ async fn queues(client: &Client, broker: &Broker, topic: &str) -> Result<Option<
 /// When somebody does not answer yet, or routes and brokers differ: then there is no need to read.
 pub(crate) async fn look(
     cluster: &Cluster,
-    brokers: &[Broker],
+    brokers: &[TestBroker],
     client: &Client,
 ) -> Result<View, Vec<Fault>> {
     let unseen = |why| vec![Fault::Unseen(why)];
@@ -98,7 +102,11 @@ pub(crate) async fn look(
     Ok(view)
 }
 
-async fn tables(cluster: &Cluster, brokers: &[Broker], client: &Client) -> Result<View, String> {
+async fn tables(
+    cluster: &Cluster,
+    brokers: &[TestBroker],
+    client: &Client,
+) -> Result<View, String> {
     let mut view = View::default();
     for replica in cluster.ids() {
         let (names, text) = (cluster.admin(replica), |error: CallError| error.to_string());

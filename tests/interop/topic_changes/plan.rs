@@ -30,10 +30,10 @@ pub(crate) fn step(seed: u64, number: u64, is_calm: bool, brokers: &[String]) ->
     let mut chance = Random::fork(seed, number);
     let topic = *chance.pick(&TOPICS);
     let by = *chance.pick(&Operator::ALL);
-    let (broker, turn) = (chance.below(brokers.len() as u64) as usize, chance.below(1000) as u32);
+    let (broker, turn) = (chance.below(brokers.len()), chance.below(1000) as u32);
     let change = |change, turn| Step::Change { topic, by, change, turn };
     match chance.below(100) {
-        0..40 => Step::Send { topic, count: chance.below(8) as u32 + 1, turn },
+        0..40 => Step::Send { topic, count: chance.below(8) + 1, turn },
         40..46 => Step::SendByOldRoute { topic, broker },
         46..68 => change(put(&mut chance, by, brokers), None),
         68..78 => change(Change::Delete, None),
@@ -48,8 +48,8 @@ pub(crate) fn step(seed: u64, number: u64, is_calm: bool, brokers: &[String]) ->
 fn put(chance: &mut Random, by: Operator, brokers: &[String]) -> Change {
     let mut brokers = brokers.to_vec();
     chance.shuffle(&mut brokers);
-    brokers.truncate(chance.below(brokers.len() as u64) as usize + 1);
-    let (write, perm) = (chance.below(8) as u32 + 1, *chance.pick(&[6, 6, 6, 4, 2]));
+    brokers.truncate(chance.below(brokers.len()) + 1);
+    let (write, perm) = (chance.below(8) + 1, *chance.pick(&[6, 6, 6, 4, 2]));
     // `mqadmin` has defaults for what is not named; the others leave that as it is.
     let mut named = |value| (by == Operator::Mqadmin || chance.percent(70)).then_some(value);
     let (write, perm) = (named(write), named(perm));

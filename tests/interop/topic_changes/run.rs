@@ -10,7 +10,7 @@ use signpost_testkit::requests::{send, send_header};
 use signpost_testkit::wait::PATIENCE;
 use tokio::time::{Instant, sleep_until};
 
-use super::brokers::{Broker, Trouble};
+use super::brokers::{TestBroker, Trouble};
 use super::clients::{Caller, MADE, Outcome, look};
 use super::model::{Fault, Model, Place, View};
 use super::operators::{Change, Operator, Told};
@@ -43,7 +43,7 @@ struct Way {
 pub(crate) struct Run {
     seed: u64,
     /// Dropped before the cluster, whose directory they are in.
-    brokers: Vec<Broker>,
+    brokers: Vec<TestBroker>,
     cluster: Cluster,
     names: NameClient,
     client: Client,
@@ -71,7 +71,7 @@ impl Run {
         let mut cluster = Cluster::start(Settings::ttl(LEASE)).await;
         let mut brokers = Vec::new();
         for (name, makes_topics) in [("broker-a", false), ("broker-b", false), ("broker-c", true)] {
-            brokers.push(Broker::start(&mut cluster, name, makes_topics).await);
+            brokers.push(TestBroker::start(&mut cluster, name, makes_topics).await);
         }
         Self {
             seed,
@@ -193,7 +193,7 @@ impl Run {
         let writable: Vec<_> =
             route.queue_datas.iter().filter(|queues| queues.is_writable()).collect();
         let chosen = writable.get(turn as usize % writable.len().max(1))?;
-        let is_it = |broker: &Broker| broker.name == chosen.broker_name;
+        let is_it = |broker: &TestBroker| broker.name == chosen.broker_name;
         let broker = self.brokers.iter().position(is_it).expect("one of ours");
         let (read, write) = (chosen.read_queue_nums, chosen.write_queue_nums);
         // A broker that `mqadmin` told to delete it takes the topic from a route that does not know yet.
@@ -287,7 +287,7 @@ impl Run {
         self.is_calm = true;
         self.told_by_mqadmin.clear();
         self.unconfirmed.clear();
-        self.brokers.iter_mut().for_each(Broker::assert_sound);
+        self.brokers.iter_mut().for_each(TestBroker::assert_sound);
     }
 
     /// Notes a message. Answers what its acknowledgement proves, if it was acknowledged by a broker that

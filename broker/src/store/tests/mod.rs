@@ -148,7 +148,7 @@ fn rebuilt(disk: &SimDisk, options: StoreOptions) -> Contents {
 
 /// A coin that falls the same way for the same seed.
 fn coin(seed: u64) -> impl FnMut() -> bool {
-    let mut random = Random::new(seed);
+    let mut random = Random(seed);
     move || random.one_in(2)
 }
 

@@ -32,7 +32,7 @@ pub(crate) enum Found {
 
 /// The begin of a call, or its answer. At equal times begins sort first, so such calls overlap.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Event {
+struct Moment {
     at: Duration,
     is_answer: bool,
     call: usize,
@@ -45,11 +45,11 @@ pub(crate) fn search<S: Clone + Default + Eq + Hash, C>(
     step: impl Fn(&S, &C) -> Option<S>,
     steps_max: u64,
 ) -> Found {
-    let begin_of = |call: usize| Event { at: calls[call].began, is_answer: false, call };
-    let answer_of = |call: usize| calls[call].ended.map(|at| Event { at, is_answer: true, call });
+    let begin_of = |call: usize| Moment { at: calls[call].began, is_answer: false, call };
+    let answer_of = |call: usize| calls[call].ended.map(|at| Moment { at, is_answer: true, call });
     let events_of = |call| [begin_of(call)].into_iter().chain(answer_of(call));
     // The events of the calls that are not taken.
-    let mut events: BTreeSet<Event> = (0..calls.len()).flat_map(events_of).collect();
+    let mut events: BTreeSet<Moment> = (0..calls.len()).flat_map(events_of).collect();
     let mut state = S::default();
     let mut tried: HashSet<(u128, S)> = HashSet::new();
     let mut sum: u128 = 0;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use signpost_testkit::random::Random;
+use signpost_testkit::random::{Random, seeded};
 
 use super::*;
 use crate::access::{ACCESS_VERSION, Identity};
@@ -16,7 +16,7 @@ fn any_command(random: &mut Random, group: Option<&Group>) -> RouteCommand {
         group.map_or((0, 0), |group| (group.master_epoch, group.in_sync_epoch));
     let mut near = |epoch: i32| epoch - i32::from(random.one_in(4));
     let (master_epoch, in_sync_epoch) = (near(master_epoch), near(in_sync_epoch));
-    let id = random.below(4) as u64 + 1;
+    let id = random.below(4) + 1;
     let members: BTreeSet<u64> = (1..=4).filter(|_| !random.one_in(3)).collect();
     let address = format!("a:{id}");
     let change = match random.below(40) {
@@ -43,7 +43,7 @@ fn any_command(random: &mut Random, group: Option<&Group>) -> RouteCommand {
 
 #[test]
 fn no_sequence_of_commands_breaks_the_promises_of_a_group() {
-    let mut random = Random::of_environment();
+    let mut random = seeded();
     let (mut elections, mut depositions) = (0, 0);
     for _ in 0..100 {
         let (mut tables, mut masters) = (RouteTables::new(), BTreeMap::new());

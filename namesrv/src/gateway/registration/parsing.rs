@@ -209,8 +209,9 @@ fn permits_for(bytes: usize) -> u32 {
 
 #[cfg(test)]
 mod tests {
+    use signpost_testkit::stock_broker::stock;
+
     use super::*;
-    use crate::fake_log::stock_broker::stock;
 
     fn convert(
         header: &RegisterBrokerHeader,

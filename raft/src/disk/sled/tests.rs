@@ -1,6 +1,6 @@
 use std::fs;
 
-use signpost_testkit::random::Random;
+use signpost_testkit::random::{Random, seeded};
 
 use super::open::LOCK_WAIT;
 use super::*;
@@ -37,7 +37,7 @@ impl Model {
     /// A table and a key of it.
     fn place(&mut self) -> (usize, Vec<u8>) {
         let table = usize::from(self.random.one_in(4));
-        (table, self.random.below(400).to_be_bytes().to_vec())
+        (table, self.random.below(400_u64).to_be_bytes().to_vec())
     }
 
     /// Changes one row here and on the disk.
@@ -76,7 +76,7 @@ const TABLES: [Table; 2] = [Table::Log, Table::Chunk];
 #[tokio::test]
 async fn rows_are_the_same_before_during_and_after_a_flush_into_sled() {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let mut model = Model { tables: Default::default(), random: Random::of_environment() };
+    let mut model = Model { tables: Default::default(), random: seeded() };
     let mut flushed = 0;
     for _ in 0..6 {
         let options = SledOptions { wal: true, sled: true, flush_bytes: 256 * 1024 };

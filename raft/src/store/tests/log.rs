@@ -39,7 +39,7 @@ async fn found_on(disk: SimulatedDisk) -> Vec<Entry> {
 
 #[tokio::test(start_paused = true)]
 async fn entries_of_any_size_come_back_from_tail_and_disk() {
-    let sizes = [0, 1, 16_000, 16_330, 16_384, 32_768, 1_000_000, 3];
+    let sizes = [0, 1, 16_000, 16_338, 16_384, 32_768, 1_000_000, 3];
     let written: Vec<_> =
         sizes.iter().zip(0..).map(|(bytes, index)| entry(1, index, *bytes)).collect();
     let (disk, store) = holding(written.clone()).await;

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use openraft::storage::RaftLogStorage as _;
 use uuid::Uuid;
 
-use super::toy::{self, Cells, SetCell, append, entry, membership_entry};
+use super::toy::{self, append, entry, membership_entry};
+use super::words::{WordMachine, Words};
 use crate::disk::simulated::SimulatedDisk;
 use crate::machine::Machine as _;
 use crate::network::Tcp;
@@ -24,33 +25,35 @@ async fn entries_that_were_not_known_as_committed_are_applied_and_counted() {
     store.log.save_committed(Some(log_id(1, 1))).await.expect("noted");
     store.close().await.expect("closed");
 
-    let cells = Cells::default();
-    let published = Arc::clone(&cells.published);
-    let stopped = read(Arc::new(disk.image()), cells).await.expect("read");
+    let words = WordMachine::default();
+    let published = Arc::clone(&words.published);
+    let stopped = read(Arc::new(disk.image()), words).await.expect("read");
     assert_eq!((stopped.committed, stopped.last_index, stopped.last_term), (1, 3, 2));
     assert_eq!((stopped.node_id, stopped.members.len()), (2, 3));
-    let (cells, applied) = published.lock().clone();
-    assert_eq!((cells.into_keys().collect::<Vec<_>>(), applied), (vec![1, 2, 3], 3));
+    let Words { words, applied } = published.lock().clone();
+    assert_eq!((words.into_keys().collect::<Vec<_>>(), applied), (vec![1, 2, 3], 3));
 }
 
 #[tokio::test]
 async fn a_new_cluster_begins_at_the_index_of_its_tables_and_only_on_an_empty_disk() {
-    let mut tables = Cells::default();
-    tables.apply(40, SetCell { cell: 5, value: vec![7; 50_000] });
+    let mut tables = WordMachine::default();
+    tables.apply(40, "7".repeat(50_000));
     let new = || NewCluster::new("c", 3, "h3:7876", Arc::new(Tcp));
     let (disk, cluster) = (SimulatedDisk::new(1), new());
     let written = cluster.write(Arc::new(disk.clone()), 41, tables.freeze(), tables.digest());
     written.await.expect("written");
 
-    let cells = Cells::default();
-    let published = Arc::clone(&cells.published);
-    let stopped = read(Arc::new(disk.image()), cells).await.expect("read");
+    let words = WordMachine::default();
+    let published = Arc::clone(&words.published);
+    let stopped = read(Arc::new(disk.image()), words).await.expect("read");
     assert_eq!((stopped.cluster, stopped.committed, stopped.last_index), (cluster.uuid(), 41, 41));
-    assert_eq!(published.lock().0[&5].len(), 50_000);
+    assert_eq!(published.lock().words[&40].len(), 50_000);
 
     let other = new();
     assert_ne!(other.uuid(), cluster.uuid());
     let again = other.write(Arc::new(disk.image()), 41, tables.freeze(), tables.digest()).await;
     again.expect_err("it has been used");
-    read(Arc::new(SimulatedDisk::new(2)), Cells::default()).await.expect_err("it has no data");
+    read(Arc::new(SimulatedDisk::new(2)), WordMachine::default())
+        .await
+        .expect_err("it has no data");
 }

@@ -56,7 +56,7 @@ impl Script {
             disk,
             store,
             machine,
-            chance: Random::new(seed),
+            chance: Random(seed),
             term: 0,
             attempted: Held::default(),
             acknowledgements: vec![(0, Held::default())],
@@ -87,7 +87,7 @@ impl Script {
 
     /// A number below `bound`.
     pub(super) fn random(&mut self, bound: u64) -> u64 {
-        self.chance.number() % bound
+        self.chance.below(bound)
     }
 
     /// Performs one operation, whichever the seed says.

@@ -10,7 +10,8 @@ use parking_lot::Mutex;
 use signpost_testkit::wait::until_true;
 
 use super::script::reopen;
-use super::toy::{self, Cells, append, apply, count_rows, entry};
+use super::toy::{self, append, apply, count_rows, entry};
+use super::words::WordMachine;
 use crate::codec;
 use crate::disk::Table;
 use crate::disk::simulated::{Loss, SimulatedDisk};
@@ -22,7 +23,7 @@ use crate::store::record::Meta;
 use crate::store::snapshot::{CHUNK_BYTES_MAX, SnapshotHeader};
 use crate::types::{SnapshotMeta, log_id};
 
-/// A store whose tables hold 99 cells of these many bytes each.
+/// A store whose tables hold 99 words of these many bytes each.
 async fn filled(bytes: usize) -> (SimulatedDisk, Store, MachineStore) {
     let (disk, store) = toy::fresh().await;
     let (mut machine, _) = toy::machine(&store);
@@ -51,7 +52,7 @@ async fn a_restart_finds_the_tables_without_any_peer() {
     let mut log = store.log.clone();
     let state = StorageHelper::new(&mut log, &mut machine).with_id(1).get_initial_state().await;
     state.expect("openraft can start from it");
-    assert_eq!(found.lock().1, 250, "up to what was committed, and no further");
+    assert_eq!(found.lock().applied, 250, "up to what was committed, and no further");
     assert_eq!(*found.lock(), *published.lock());
     let (_, membership) = machine.applied_state().await.expect("in memory");
     assert_eq!(membership.log_id(), &Some(log_id(1, 0)));
@@ -119,7 +120,7 @@ async fn a_snapshot_travels_as_header_and_chunks() {
     let received = receive(&chunks).await.expect("it is what was announced");
     let (mut follower, published) = toy::machine(&other);
     follower.install_snapshot(&built.meta, received).await.expect("installed");
-    assert_eq!(published.lock().1, 99);
+    assert_eq!(published.lock().applied, 99);
     assert_eq!(follower.machine.digest(), machine.machine.digest());
 
     let mut changed = chunks.clone();
@@ -201,7 +202,7 @@ async fn an_unknown_command_stops_the_machine() {
     let unknown = toy::command_entry(1, 2, Bytes::from_static(b"of a later version"));
     let error = apply(&mut machine, [unknown, entry(1, 3, 10)]).await.expect_err("unknown");
     assert!(error.to_string().contains("diverge"), "{error}");
-    assert_eq!(published.lock().1, 1);
+    assert_eq!(published.lock().applied, 1);
 }
 
 #[tokio::test(start_paused = true)]
@@ -225,7 +226,7 @@ impl InMemory {
     /// An empty machine that writes to this journal.
     async fn machine(&self) -> MachineStore {
         let (_, store) = toy::fresh().await;
-        MachineStore::new(Cells::default(), store.snapshots, Some(Box::new(self.clone())))
+        MachineStore::new(WordMachine::default(), store.snapshots, Some(Box::new(self.clone())))
     }
 }
 
@@ -249,7 +250,7 @@ async fn a_journal_can_be_replayed() {
     apply(&mut machine, entries).await.expect("applied");
     let records = journal.records.lock().clone();
     assert_eq!(records.len(), 2, "commands only");
-    let mut replay = Cells::default();
+    let mut replay = WordMachine::default();
     for record in records {
         let command = codec::decode(&record.command).expect("a command");
         let outcome = replay.apply(record.index, command);

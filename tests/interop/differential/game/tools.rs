@@ -175,7 +175,7 @@ impl Game {
         let mut queues = Vec::new();
         for group in &self.groups {
             if !group.up().is_empty() && self.random.percent(40) {
-                queues.push(queues_at(group.name, number, self.random.below(8) as i32));
+                queues.push(queues_at(group.name, number, self.random.below(8)));
             }
         }
         match self.random.below(10) {

@@ -5,12 +5,12 @@ use std::time::Duration;
 use signpost_api::NewProof;
 use signpost_remoting::{RemotingCommand, request, response};
 use signpost_testkit::requests::oneway;
+use signpost_testkit::stock_broker::{Stock, stock};
 use tokio::time::sleep;
 
 use super::scene::{ClusterScene, HOST, Wire};
 use crate::access::{AccessChange, AccessMode, AccessRole};
 use crate::answers::ModeChange;
-use crate::fake_log::stock_broker::{Stock, stock};
 use crate::fake_log::{master, registration};
 use crate::service::AdmittedCaller;
 

@@ -4,11 +4,11 @@
 use std::time::Duration;
 
 use signpost_remoting::response;
+use signpost_testkit::stock_broker::{Stock, stock};
 use tokio::time::sleep;
 
 use super::scene::{ClusterScene, Port, Wires};
 use crate::alarms::MASS_EXPIRY;
-use crate::fake_log::stock_broker::{Stock, stock};
 use crate::fake_log::{Calls, expiry, master};
 use crate::routes::command::{BrokerKey, ExpiryCause, RouteCommand};
 

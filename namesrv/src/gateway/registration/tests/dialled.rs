@@ -12,11 +12,11 @@ use signpost_raft::machine::NodeId;
 use signpost_raft::replica::{CallFuture, CallHandler};
 use signpost_remoting::response;
 use signpost_testkit::requests::oneway;
+use signpost_testkit::stock_broker::{self, Stock};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::scene::{ClusterScene, HOST, Port, Wires};
 use crate::errors::Unavailable;
-use crate::fake_log::stock_broker::{self, Stock};
 use crate::fake_log::{Rounds, master};
 use crate::liveness::evidence::ConnectionState;
 use crate::service::PeerCallHandler;

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use signpost_raft::machine::NodeId;
 use signpost_testkit::random::{Random, number_from};
+use signpost_testkit::stock_broker::stock;
 use tokio::time::sleep;
 
 use super::scene::{ClusterScene, with_stock};
-use crate::fake_log::stock_broker::stock;
 use crate::fake_log::{expiry, master, unregistration};
 
 #[tokio::test(start_paused = true)]
@@ -152,7 +152,7 @@ fn in_a_thousand_random_orders_a_live_broker_is_never_missing() {
 
 #[tokio::main(flavor = "current_thread", start_paused = true)]
 async fn race(seed: u64, round: u64) {
-    let mut rng = Random::new(seed.wrapping_add(round));
+    let mut rng = Random(seed.wrapping_add(round));
     let (scene, stock, mut former) = with_stock().await;
     let epoch = scene.epoch("a").expect("alive");
     let mut fresh = Vec::new();

@@ -5,10 +5,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use signpost_testkit::random::number_from;
 use signpost_testkit::requests::oneway;
+use signpost_testkit::stock_broker::{Stock, stock};
 use tokio::time::{sleep, timeout};
 
 use super::scene::ClusterScene;
-use crate::fake_log::stock_broker::{Stock, stock};
 use crate::fake_log::{Decision, Proposals, Rounds};
 
 /// Topics of each broker, unless the environment says otherwise: 5,000 are compared in the same way, and take minutes

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use signpost_remoting::{ExtFields, RemotingCommand, request, response};
+use signpost_testkit::stock_broker::stock;
 use tokio::time::{Instant, sleep};
 
 use super::scene::{ClusterScene, Port, Wires};
 use crate::access::ACCESS_VERSION;
-use crate::fake_log::stock_broker::stock;
 use crate::fake_log::{master, queues, stock_master};
 use crate::routes::command::{Register, RouteCommand};
 

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use itertools::iproduct;
 use signpost_raft::machine::{Index, NodeId};
+use signpost_testkit::stock_broker::stock;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
 use super::scene::{ClusterScene, HOST, Port};
 use crate::answers::TopicChange;
 use crate::errors::ServiceError;
-use crate::fake_log::stock_broker::stock;
 use crate::fake_log::{master, registration};
 use crate::routes::command::{Claim, Register};
 

@@ -7,10 +7,10 @@ use signpost_remoting::body::registration::crc32;
 use signpost_remoting::body::{TopicConfig, TopicQueueMappingInfo};
 use signpost_remoting::response;
 use signpost_testkit::requests::oneway;
+use signpost_testkit::stock_broker::{Stock, stock};
 use tokio::time::sleep;
 
 use super::scene::{ClusterScene, with_stock};
-use crate::fake_log::stock_broker::{Stock, stock};
 use crate::fake_log::{Proposals, Rounds, master};
 use crate::service::PeerCallHandler;
 

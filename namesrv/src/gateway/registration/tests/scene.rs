@@ -13,6 +13,7 @@ use signpost_raft::network::{Network, NetworkFuture, Stream};
 use signpost_raft::replica::CallFuture;
 use signpost_remoting::{FrameCodec, RemotingCommand, ServerLimits, response, serve};
 use signpost_testkit::pipes::{self, Arrivals};
+use signpost_testkit::stock_broker::{Stock, stock};
 use signpost_testkit::wait::until_within;
 use tokio::io::{DuplexStream, duplex};
 use tokio::sync::mpsc;
@@ -22,7 +23,6 @@ use tokio_util::sync::CancellationToken;
 
 use super::super::Registrations;
 use crate::config::NodeConfig;
-use crate::fake_log::stock_broker::{Stock, stock};
 use crate::fake_log::{FakeLog, master};
 use crate::gateway::Gateway;
 use crate::liveness::connections::ConnectionTable;
@@ -40,7 +40,7 @@ const RESTARTED: u64 = 2;
 const BLANK_ENTRIES: usize = 2;
 
 /// One replica and its server for brokers.
-pub(super) struct Replica {
+pub(super) struct SceneReplica {
     pub(super) log: Arc<FakeLog>,
     pub(super) service: Arc<NameService>,
     registrations: Arc<Registrations>,
@@ -50,7 +50,7 @@ pub(super) struct Replica {
 
 /// Replicas 1 (the leader), 2 and 3.
 pub(super) struct ClusterScene {
-    pub(super) replicas: BTreeMap<NodeId, Replica>,
+    pub(super) replicas: BTreeMap<NodeId, SceneReplica>,
     pub(super) hosts: Arc<Hosts>,
 }
 
@@ -103,7 +103,7 @@ impl Network for Hosts {
     }
 }
 
-impl Replica {
+impl SceneReplica {
     fn open(log: Arc<FakeLog>, service: Arc<NameService>) -> Self {
         let gateway = Arc::new(Gateway::new(Arc::clone(&service)));
         let registrations = Arc::clone(&gateway.0.registrations);
@@ -146,7 +146,7 @@ impl ClusterScene {
             let (log, service) = FakeLog::lead(id, &change);
             log.begin_term(1, 1);
             service.dial_brokers_over(Arc::clone(&hosts) as Arc<dyn Network>);
-            replicas.insert(id, Replica::open(log, service));
+            replicas.insert(id, SceneReplica::open(log, service));
         }
         for of in replicas.values() {
             for (id, other) in &replicas {
@@ -169,16 +169,16 @@ impl ClusterScene {
         sleep(Duration::from_millis(1)).await;
     }
 
-    pub(super) fn replica(&self, id: NodeId) -> &Replica {
+    pub(super) fn replica(&self, id: NodeId) -> &SceneReplica {
         &self.replicas[&id]
     }
 
     /// Restarts the server of a replica, which then knows nothing of former connections.
     pub(super) fn restart(&mut self, id: NodeId) {
-        let Replica { log, service, stop, .. } = self.replica(id);
+        let SceneReplica { log, service, stop, .. } = self.replica(id);
         stop.cancel();
         *service.liveness.connections.lock() = ConnectionTable::new(RESTARTED);
-        let restarted = Replica::open(Arc::clone(log), Arc::clone(service));
+        let restarted = SceneReplica::open(Arc::clone(log), Arc::clone(service));
         self.replicas.insert(id, restarted);
     }
 
@@ -190,7 +190,7 @@ impl ClusterScene {
         self.replica(id).log.set_status(|status| status.leader = None);
     }
 
-    pub(super) fn leader(&self) -> &Replica {
+    pub(super) fn leader(&self) -> &SceneReplica {
         self.replica(1)
     }
 

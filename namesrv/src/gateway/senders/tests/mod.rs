@@ -11,6 +11,7 @@ use signpost_remoting::{
     Client, ClientOptions, RemotingCommand, SigningKey, request as code, response,
 };
 use signpost_testkit::requests::{command, route};
+use signpost_testkit::stock_broker::stock;
 use signpost_testkit::wait::PATIENCE;
 use signpost_tls::PortSecurity;
 use tokio_util::sync::CancellationToken;
@@ -18,7 +19,6 @@ use tokio_util::sync::CancellationToken;
 use crate::access::{AccessMode, AccessRole};
 use crate::answers::ModeChange;
 use crate::config::{NodeConfig, RemotingReads};
-use crate::fake_log::stock_broker::stock;
 use crate::fake_log::{FakeLog, secrets_key_file};
 use crate::gateway::listener::serve_on;
 use crate::routes::command::RouteCommand;

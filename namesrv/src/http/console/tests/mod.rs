@@ -43,7 +43,7 @@ type Form<'a> = &'a [(&'a str, &'a str)];
 struct Browser(Vec<(&'static str, String)>);
 
 #[derive(Debug)]
-struct Answer {
+struct Served {
     status: u16,
     headers: HeaderMap,
     text: String,
@@ -99,18 +99,18 @@ impl ConsoleScene {
         self.http.call(request.body(Body::from(body.to_owned())).expect("well-formed")).await
     }
 
-    async fn send(&self, browser: &Browser, line: &str, body: &str) -> Answer {
+    async fn send(&self, browser: &Browser, line: &str, body: &str) -> Served {
         let (head, body) = self.begin(browser, line, body).await.into_parts();
         let bytes = body.collect().await.expect("a body").to_bytes();
         let text = String::from_utf8(bytes.to_vec()).expect("UTF-8");
-        Answer { status: head.status.as_u16(), headers: head.headers, text }
+        Served { status: head.status.as_u16(), headers: head.headers, text }
     }
 
-    async fn get(&self, browser: &Browser, address: &str) -> Answer {
+    async fn get(&self, browser: &Browser, address: &str) -> Served {
         self.send(browser, &format!("GET {address}"), "").await
     }
 
-    async fn post(&self, browser: &Browser, path: &str, fields: Form<'_>) -> Answer {
+    async fn post(&self, browser: &Browser, path: &str, fields: Form<'_>) -> Served {
         let form = form_urlencoded::Serializer::new(String::new()).extend_pairs(fields).finish();
         self.send(browser, &format!("POST {path}"), &form).await
     }
@@ -121,12 +121,12 @@ impl ConsoleScene {
         Browser::new().with("cookie", &format!("other=1; {cookie}"))
     }
 
-    async fn preview(&self, browser: &Browser, action: ConsoleAction, fields: Form<'_>) -> Answer {
+    async fn preview(&self, browser: &Browser, action: ConsoleAction, fields: Form<'_>) -> Served {
         self.get(browser, &url(action.path(), &[fields, &[("preview", "1")]].concat())).await
     }
 
     /// Presses the button of a preview.
-    async fn confirm(&self, browser: &Browser, action: ConsoleAction, preview: &Answer) -> Answer {
+    async fn confirm(&self, browser: &Browser, action: ConsoleAction, preview: &Served) -> Served {
         let fields = preview.hidden_fields();
         let fields: Vec<_> = fields.iter().map(|(name, value)| (&**name, &**value)).collect();
         self.post(browser, action.path(), &fields).await
@@ -152,7 +152,7 @@ impl Browser {
     }
 }
 
-impl Answer {
+impl Served {
     fn header(&self, name: &str) -> &str {
         self.headers.get(name).map_or("", |value| value.to_str().expect("ASCII"))
     }

@@ -7,11 +7,11 @@ use tokio::time::Instant;
 
 /// Allows one line in this many seconds. It holds the time of the last line.
 #[derive(Debug, Default)]
-pub(crate) struct LogLimit<const SECONDS: u64 = 1>(Mutex<Option<Instant>>);
+pub struct LogLimit<const SECONDS: u64 = 1>(Mutex<Option<Instant>>);
 
 impl<const SECONDS: u64> LogLimit<SECONDS> {
     /// Whether a line may be written now. If so, it counts as written.
-    pub(crate) fn allows(&self) -> bool {
+    pub fn allows(&self) -> bool {
         let (mut last, now) = (self.0.lock(), Instant::now());
         let is_allowed = last.is_none_or(|last| now >= last + Duration::from_secs(SECONDS));
         if is_allowed {

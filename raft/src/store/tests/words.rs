@@ -1,4 +1,4 @@
-//! The machine of these tests: a list of words, published like the real one.
+//! The machine of this crate's unit and integration tests: a list of words, published like the real one.
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
@@ -44,7 +44,7 @@ impl Machine for WordMachine {
     }
 
     async fn apply_in_steps(&mut self, index: Index, command: String) -> u64 {
-        while *self.held.lock() == index {
+        while index != 0 && *self.held.lock() == index {
             std::thread::sleep(std::time::Duration::from_millis(1));
             tokio::task::yield_now().await;
         }

@@ -26,7 +26,7 @@ impl Stock {
         let header = RegisterBrokerHeader {
             broker_name: name.into(),
             broker_addr: format!("{name}:10911"),
-            cluster_name: "C".into(),
+            cluster_name: crate::group_broker::CLUSTER.into(),
             ha_server_addr: format!("{name}:10912"),
             ..RegisterBrokerHeader::default()
         };

@@ -1,10 +1,10 @@
-//! All chance in a run comes from its seed, through this generator (SplitMix64, Steele et al. 2014).
+//! All chance in a chaos run or a test comes from its seed, through this generator (SplitMix64, Steele et al. 2014).
 
 use std::time::Duration;
 
 /// A stream of numbers that its seed determines.
 #[derive(Debug, Clone, Default)]
-pub struct Random(u64);
+pub struct Random(pub u64);
 
 impl Random {
     /// One of a seed's streams: how much is drawn from one does not move the others.
@@ -26,8 +26,13 @@ impl Random {
     }
 
     /// A number below `bound`; 0 when that is 0.
-    pub fn below(&mut self, bound: u64) -> u64 {
-        self.next() % bound.max(1)
+    pub fn below<T: TryFrom<u64> + TryInto<u64> + Default>(&mut self, bound: T) -> T {
+        T::try_from(self.next() % bound.try_into().unwrap_or(0).max(1)).unwrap_or_default()
+    }
+
+    /// True once in this many times.
+    pub fn one_in(&mut self, times: usize) -> bool {
+        self.below(times) == 0
     }
 
     /// True in `chance` of a hundred cases.
@@ -42,12 +47,12 @@ impl Random {
 
     /// One of a list, which is not empty.
     pub fn pick<'a, T>(&mut self, from: &'a [T]) -> &'a T {
-        &from[self.below(from.len() as u64) as usize]
+        &from[self.below(from.len())]
     }
 
     /// One of these choices, each as often as its weight says. Not all weights are 0.
-    pub(crate) fn weighted<T: Copy>(&mut self, choices: &[(u64, T)]) -> T {
-        let mut left = self.below(choices.iter().map(|(weight, _)| weight).sum());
+    pub fn weighted<T: Copy>(&mut self, choices: &[(u64, T)]) -> T {
+        let mut left: u64 = self.below(choices.iter().map(|(weight, _)| weight).sum());
         for (weight, choice) in choices {
             match left.checked_sub(*weight) {
                 Some(rest) => left = rest,
@@ -69,7 +74,7 @@ impl Random {
     /// Puts a list into another order (Fisher and Yates).
     pub fn shuffle<T>(&mut self, list: &mut [T]) {
         for at in (1..list.len()).rev() {
-            list.swap(at, self.below(at as u64 + 1) as usize);
+            list.swap(at, self.below(at + 1));
         }
     }
 }
