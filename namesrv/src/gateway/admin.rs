@@ -22,6 +22,7 @@ use super::writing::{RETRY_INTERVAL, until_led};
 use super::{Handled, Shared, done};
 use crate::errors::{Missing, ServiceError, check_length};
 use crate::routes::command::QueueConfig;
+use crate::topics::UNDELETED;
 use crate::topics::routed_brokers;
 
 /// The longest topic name in bytes, as in the HTTP API.
@@ -109,6 +110,8 @@ pub(super) fn put_topic(Admitted { shared, caller, request, .. }: Admitted<'_>) 
         match until_led(deadline, put).await {
             // A stock name server also answers with success, and does nothing.
             Ok(_) | Err(ServiceError::NotFound(Missing::Broker(_))) => Ok(done()),
+            // A stock broker of 5.x lists a topic in this way, also one that it is still to delete.
+            Err(error) if brokers.len() == 1 && error.to_string().contains(UNDELETED) => Ok(done()),
             Err(error) => Err(error),
         }
     })

@@ -55,11 +55,12 @@ pub(crate) fn explain(
         findings.push(of_unknown_topic(tables, topic));
     }
     for (broker, todo) in pending::of_topic(tables, topic) {
-        let what = match (todo.delete, todo.away) {
-            (Some(_), true) => {
-                "had no master when the topic was deleted; the next master will delete it"
+        let what = match (todo.delete, todo.put) {
+            (Some(_), Some(_)) => "has not confirmed its deletion and its new creation yet",
+            (Some(_), None) if tables.live_master(&broker).is_none() => {
+                "has no master; the next master will delete the topic"
             }
-            (Some(_), false) => "has not confirmed its deletion yet",
+            (Some(_), None) => "has not confirmed its deletion yet",
             (None, _) => "has not confirmed its last change yet",
         };
         findings.push(finding("unconfirmed", Some(&broker), format!("{broker} {what}"), None));

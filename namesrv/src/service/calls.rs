@@ -223,10 +223,10 @@ impl NameService {
                     .await?
                     .into()
             }
-            Request::PutTopic { topic, mut brokers } => {
-                // Stock brokers of 5.x list their own topics in this way, too.
+            Request::PutTopic { topic, brokers } => {
+                // This comes from request 217, or from a follower of the first release.
                 let (term, _no_deletion) = self.hold_off_deletions(deadline).await?;
-                brokers.retain(|broker, _| !self.topics.is_deleted(broker, &topic));
+                self.topics.refuse_if_deleted(&topic, &brokers)?;
                 let command = RouteCommand::PutTopic { topic, brokers };
                 self.proposals.write(caller, command, Some(term), deadline).await?.into()
             }
@@ -289,7 +289,7 @@ impl NameService {
             Request::AddMember { id, peer } => {
                 written(self.log.add_learner(id, peer, deadline).await?)
             }
-            Request::PromoteMember(id) => written(self.log.promote(id, deadline).await?),
+            Request::PromoteMember(id) => written(self.lead_promotion(id, deadline).await?),
             Request::RemoveMember(id) => written(self.log.remove(id, deadline).await?),
             Request::TransferLeadership(to) => {
                 self.log.transfer(to, deadline).await.map(Answer::Done)?

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use signpost_raft::machine::NodeId;
+use signpost_raft::machine::{Index, NodeId};
 use tokio::time::Instant;
 
 use super::NameService;
@@ -56,13 +56,32 @@ impl NameService {
         Ok(UpgradeFinished { index: written.index, cluster_version: SUPPORTED_VERSION })
     }
 
-    /// Asks a member for the highest version that it supports. `None` means that this is high enough.
-    async fn why_not_upgraded(&self, id: NodeId, until: Instant) -> Option<String> {
-        let supported = match self.send(id, Request::SupportedVersion, until).await {
+    /// Refuses a learner that could not read the next write: as a voter it might cost the quorum.
+    pub(super) async fn lead_promotion(
+        &self,
+        id: NodeId,
+        deadline: Instant,
+    ) -> Result<Index, ServiceError> {
+        let (needed, until) =
+            (self.access.cluster_version(), deadline.min(Instant::now() + PATIENCE));
+        if needed > FIRST_VERSION && self.version_of(id, until).await.is_ok_and(|its| its < needed)
+        {
+            let why = format!("replica {id} runs an earlier release: upgrade it first");
+            return Err(Unavailable::Refused(why).into());
+        }
+        Ok(self.log.promote(id, deadline).await?)
+    }
+
+    /// Asks a member for the highest version that it supports.
+    async fn version_of(&self, id: NodeId, until: Instant) -> Result<u32, String> {
+        match self.send(id, Request::SupportedVersion, until).await {
             Ok(Err(error)) if error.is_unreadable_call() => Ok(FIRST_VERSION),
             reply => answer_in(reply),
-        };
-        match supported {
+        }
+    }
+
+    async fn why_not_upgraded(&self, id: NodeId, until: Instant) -> Option<String> {
+        match self.version_of(id, until).await {
             Ok(SUPPORTED_VERSION..) => None,
             Ok(_) => Some(format!("replica {id} runs an earlier release")),
             Err(why) => Some(format!("replica {id} does not say what it supports: {why}")),

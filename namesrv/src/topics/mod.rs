@@ -52,8 +52,11 @@ use tokio::time::{Instant, timeout_at};
 use crate::errors::{ServiceError, Unavailable};
 use crate::keyed_locks::KeyedLocks;
 use crate::machine::PublishedTables;
-use crate::routes::command::{BrokerName, Patch, Protocol, Register, Topic};
+use crate::routes::command::{BrokerName, Patch, Protocol, QueueConfig, Register, Topic};
 use crate::service::NameService;
+
+/// The words by which [`Topics::refuse_if_deleted`] is recognised. The first release could not read a new kind of error.
+pub(crate) const UNDELETED: &str = "has not confirmed the deletion of";
 
 /// How many changes of topics may be in progress or wait.
 const CHANGES_MAX: usize = 4_096;
@@ -150,9 +153,17 @@ impl Topics {
         Cow::Owned(patch)
     }
 
-    /// Whether a topic that a broker has registered counts as deleted there.
-    pub(crate) fn is_deleted(&self, broker: &str, topic: &str) -> bool {
-        !self.deleted(broker, true, |listed| listed == topic).is_empty()
+    /// Refuses to route a topic to a broker that will delete it, together with any new messages.
+    pub(crate) fn refuse_if_deleted(
+        &self,
+        topic: &str,
+        to: &BTreeMap<BrokerName, QueueConfig>,
+    ) -> Result<(), Unavailable> {
+        let is_deleted =
+            |name: &&BrokerName| !self.deleted(name, true, |it| it == topic).is_empty();
+        let Some(name) = to.keys().find(is_deleted) else { return Ok(()) };
+        let advice = "use `signpost topic create` at an upgraded replica";
+        Err(Unavailable::Refused(format!("{name} {UNDELETED} {topic}: {advice}")))
     }
 
     fn note_listed(&self, broker: &BrokerName, topics: &BTreeSet<Topic>) {
@@ -178,10 +189,11 @@ impl Topics {
     ) -> BTreeSet<Topic> {
         // An override ends after its pending row is published. So the tables are loaded second, or both could be missed.
         let overrides = self.overrides.lock();
-        let mut deleted = BTreeSet::new();
-        for (topic, todos) in pending::listed(&self.published.load().tables, &lists) {
+        let (mut deleted, tables) = (BTreeSet::new(), &self.published.load().tables);
+        for (topic, todos) in pending::listed(tables, &lists) {
             let Some(todo) = todos.get(broker) else { continue };
-            if todo.delete.is_some() && (can_receive_deletions || !todo.away) {
+            let is_due = todo.delete.is_some() && (can_receive_deletions || !todo.away);
+            if is_due && !pending::is_routed_again(tables, topic, broker, todo) {
                 deleted.insert(topic.to_owned());
             }
         }

@@ -4,6 +4,7 @@
 pub(crate) use signpost_api::{PENDING_TOPICS, TopicTodo as Todo, TopicTodos as Todos};
 
 use crate::routes::RouteTables;
+use crate::routes::command::Protocol;
 
 /// What is left to do with this topic.
 pub(crate) fn of_topic(tables: &RouteTables, topic: &str) -> Todos {
@@ -18,6 +19,15 @@ pub(crate) fn listed(
     let rows = tables.kv_namespace_rows(PENDING_TOPICS).into_iter().flatten();
     let rows = rows.filter(move |(topic, _)| is_wanted(topic));
     rows.map(|(topic, row)| (&**topic, decode(topic, &row.value)))
+}
+
+/// Whether the topic is routed to a broker that is still to delete it. A leader of the first release causes that, because
+/// it ignores these rows. The broker may have acknowledged new messages since, so it must not be told of the deletion.
+pub(crate) fn is_routed_again(tables: &RouteTables, topic: &str, name: &str, todo: &Todo) -> bool {
+    // An embedded broker that has deleted and created the topic by itself takes no message until it has been told.
+    let is_stock = || tables.live_master(name).is_some_and(|of| of.protocol == Protocol::Remoting);
+    let is_routed = tables.queue(topic, name).is_some();
+    todo.delete.is_some() && is_routed && (todo.put.is_none() || is_stock())
 }
 
 /// Whether anything is left to do.

@@ -199,6 +199,18 @@ async fn a_topic_that_is_made_anew_is_deleted_first_where_it_was_not() {
 }
 
 #[tokio::test]
+async fn a_deletion_is_dropped_if_the_first_release_has_routed_the_topic_again() {
+    let scene = Scene::on_loopback(|_| ());
+    let (address, broker) = listen("127.0.0.1:0", Broker::default()).await;
+    let stock = Register { address: address.to_string(), ..stock_master("a", &["T", "U"]) };
+    scene.register_stock(stock.clone(), None).await.expect("registered");
+    scene.log.apply(put_kv(PENDING_TOPICS, "T", r#"{"a":{"delete":1}}"#));
+    assert!(scene.service.topics.without_deleted(&stock, true).topics.contains("T"));
+    until_true("the deletion is dropped", || !scene.is_pending()).await;
+    assert_eq!((asked(&broker), scene.is_routed("T")), (vec![], true));
+}
+
+#[tokio::test]
 async fn a_refusal_is_told_with_its_reason_and_holds_up_no_other_topic() {
     let scene = Scene::on_loopback(|_| ());
     let (_, broker) = scene.start(Broker { fails: Some("no"), ..Broker::default() }, &[]).await;
@@ -347,6 +359,7 @@ async fn a_leader_that_was_replaced_for_a_while_keeps_the_pending_row_of_the_oth
         let broker = Broker { meanwhile: Some((scene.log.clone(), newer)), ..Broker::default() };
         let (_, broker) = scene.start(broker, &["T"]).await;
         if is_of_worker {
+            scene.log.apply(RouteCommand::DeleteTopic { topic: "T".into(), cluster: None });
             scene.log.apply(put_kv(PENDING_TOPICS, "T", r#"{"a":{"delete":1}}"#));
         } else {
             scene.change("T", TopicChange::Delete).await.expect("deleted");
@@ -429,7 +442,11 @@ async fn no_write_of_a_broker_undoes_a_deletion_that_is_applied_while_it_waits()
             };
             let (error, ()) = tokio::join!(writing, deleting);
             assert!(!scene.is_routed("T"), "{write}, {deleted_by}");
-            assert_eq!(error.is_some(), deleted_by == "the next leader", "{write}: {error:?}");
+            let fails = matches!(
+                (write, deleted_by),
+                (_, "the next leader") | ("217", "the former leader")
+            );
+            assert_eq!(error.is_some(), fails, "{write}: {error:?}");
         }
     }
 }

@@ -112,7 +112,7 @@ impl NameService {
         }
     }
 
-    /// Whether a change can be forgotten that is pending for a broker that cannot be called.
+    /// Whether a change can be forgotten that is pending for a broker that cannot or must not be called.
     fn is_wait_over(
         &self,
         name: &BrokerName,
@@ -133,6 +133,7 @@ impl NameService {
         let is_deleted =
             master.content.get(topic).is_none() && self.topics.is_unlisted(name, topic);
         waited >= patience.max(LISTED_FOR) && (todo.delete.is_none() || is_deleted)
+            || pending::is_routed_again(&view.tables, topic, name, todo)
     }
 
     /// Tells one broker of one topic, if that is still to be done.
@@ -146,7 +147,8 @@ impl NameService {
         let mut locked = LockedTopic::lock(self, topic, deadline).await?;
         let Some(todo) = locked.left.remove(name) else { return Ok(()) };
         let reach = self.reach(&self.published.load().tables, name).await;
-        if !matches!(reach, Reach::Calls(_)) {
+        let is_in_use = pending::is_routed_again(&self.published.load().tables, topic, name, &todo);
+        if is_in_use || !matches!(reach, Reach::Calls(_)) {
             let is_over = self.is_wait_over(name, topic, &todo, seen);
             return if is_over { Ok(locked.remember().await?) } else { Ok(()) };
         }

@@ -1,7 +1,7 @@
 //! 205, 216, 217, 318, 319, 327.
 
 use serde_json::json;
-use signpost_namesrv::fake_log::queues;
+use signpost_namesrv::fake_log::{put_kv, queues};
 use signpost_namesrv::routes::command::{QueueConfig, RouteCommand};
 use signpost_remoting::RemotingCommand;
 
@@ -81,7 +81,10 @@ async fn a_topic_is_made_on_known_brokers_or_quietly_not_at_all() {
     replica.apply(RouteCommand::PutTopic { topic: "O".into(), brokers });
     assert_eq!(replica.ask(put_topic("O", &on(&["a"], 8))).await.code, 0);
     assert!(format!("{:?}", replica.log.proposed().last()).contains("order: true"));
+    replica.apply(put_kv(signpost_api::PENDING_TOPICS, "Gone", r#"{"a":{"delete":1}}"#));
     let proposed = replica.log.proposed().len();
+    assert_eq!(replica.ask(put_topic("Gone", &on(&["a"], 8))).await.code, 0);
+    assert_ne!(replica.ask(put_topic("Gone", &on(&["a", "b"], 8))).await.code, 0);
     for wrong in ["[", "nonsense", &on(&["a"], 65_536), &on(&["a"], -1)] {
         assert_eq!(replica.ask(put_topic("Wrong", wrong)).await.code, 1, "{wrong}");
     }

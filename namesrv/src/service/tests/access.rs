@@ -232,6 +232,9 @@ async fn an_upgrade_is_finished_when_all_members_are_new() {
     assert_eq!(pair.leader_log.proposed(), [RouteCommand::SetClusterVersion(2)]);
     let again = operator.finish_upgrade(deadline).await.expect("no error");
     assert_eq!((again.cluster_version, again.index), (2, finished.index));
+    pair.leader_log.set_peer_of(4, Arc::new(first_release));
+    let late = operator.promote_member(4, deadline).await.expect_err("it cannot read the log");
+    refused_with(late, 503, "replica 4 runs an earlier release");
 
     pair.follower_log.set_peer(Arc::new(first_release));
     let old_leader = pair.follower.by_operator().finish_upgrade(deadline).await;
