@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use futures_util::FutureExt as _;
 use signpost_mq::{Client, Message, Options, SigningKey};
-use signpost_testkit::wait::{PATIENCE, until};
+use signpost_testkit::wait::{PATIENCE, until, until_true};
 use tokio_util::sync::CancellationToken;
 
 use crate::support::cluster::{Cluster, Settings};
@@ -48,6 +48,22 @@ async fn the_example_of_the_manual_works() {
     // It has the default deadlines, which a busy machine may miss.
     let order = until("the example succeeds", || example::send_and_receive(&addresses)).await;
     assert_eq!(order, "42 paper clips");
+}
+
+#[tokio::test]
+async fn the_first_messages_of_a_topic_that_is_created_again_come_once() {
+    let (cluster, _broker) = Cluster::with_broker(settings()).await;
+    let mq = program::connect(&cluster.namesrv()).await;
+    program::topic_with(&mq, "t", &["old"]).await;
+    let member = || mq.consumer("g").subscribe("t", "*").commit_interval(PATIENCE).start();
+    let mut consumer = member().await.expect("started");
+    program::gets(&mut consumer, &["old"]).await;
+    program::delete(&mq, "t").await;
+    until_true("it is given up", || consumer.queues().iter().all(|of| of.queue.topic != "t")).await;
+    program::topic_with(&mq, "t", &["a", "b"]).await;
+    program::gets(&mut consumer, &["a"]).await;
+    consumer.close().await.expect("closed");
+    program::gets(&mut member().await.expect("started"), &["b"]).await;
 }
 
 #[tokio::test]

@@ -159,6 +159,8 @@ impl HeldQueue {
     ) -> Result<bool, Error> {
         match self.with(|state| (state.marks, state.has_looked_back)) {
             (Some(marks), _) if marks.connection != connection => return self.is_unchanged().await,
+            // The queue begins again before its mark. A later check would deliver a new topic's first messages twice.
+            (Some(marks), _) if from <= marks.latest.offset => return self.is_unchanged().await,
             (None, false) if from > 0 => {}
             _ => return Ok(true),
         }

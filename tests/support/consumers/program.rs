@@ -105,7 +105,7 @@ pub(crate) async fn run(mq: &Client, knows_new_groups: bool) {
     delete(mq, "tagged").await;
 }
 
-async fn delete(mq: &Client, topic: &str) {
+pub(crate) async fn delete(mq: &Client, topic: &str) {
     until("the topic is deleted", || async {
         // A registration that was under way may bring it back to a stock name server.
         mq.delete_topic(topic).await.map_err(|error| error.to_string())?;
