@@ -35,7 +35,7 @@ enum BrokerTls {
 impl BrokerAccess {
     /// How to connect to brokers. `tls` has the certificate of this process, and the trusted authority.
     pub(crate) fn connections(&self, tls: &TlsOptions) -> Result<ClientOptions, Failure> {
-        let keys = tls.load().map_err(Failure::usage)?;
+        let keys = tls.load_and_follow().map_err(Failure::usage)?;
         let can_verify = keys.as_ref().is_some_and(TlsKeys::can_verify);
         let usual = if can_verify { BrokerTls::Verified } else { BrokerTls::Plain };
         let check = match self.broker_tls.unwrap_or(usual) {

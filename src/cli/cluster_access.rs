@@ -58,7 +58,7 @@ impl ClusterAccess {
 
     /// Reads the certificates, and makes the [`dialer`] for these replicas.
     pub(crate) fn dialer(&self, replicas: &[String]) -> Result<Arc<dyn Dial>, Failure> {
-        self.tls.load().and_then(|keys| dialer(keys, replicas)).map_err(Failure::usage)
+        self.tls.load_and_follow().and_then(|keys| dialer(keys, replicas)).map_err(Failure::usage)
     }
 
     /// A client of these replicas, which shows no token yet.

@@ -62,6 +62,15 @@ impl TlsOptions {
         keys.transpose().map_err(|error| format!("{}: {error}", self.option_of(&error)))
     }
 
+    /// Like [`Self::load`], and follows changes of the files for as long as the command runs.
+    pub(crate) fn load_and_follow(&self) -> Result<Option<TlsKeys>, String> {
+        let keys = self.load()?;
+        if let (Some(keys), Ok(runtime)) = (&keys, tokio::runtime::Handle::try_current()) {
+            runtime.spawn(keys.clone().keep_fresh());
+        }
+        Ok(keys)
+    }
+
     fn files(&self) -> TlsFiles {
         let of_dir = self.tls_dir.as_deref().map(TlsFiles::in_dir).unwrap_or_default();
         TlsFiles {

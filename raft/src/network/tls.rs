@@ -52,6 +52,12 @@ impl Network for TlsNetwork {
             let stream = self.network.dial(address).await?;
             if self.needs_tls {
                 let connected = self.client.connect(stream, address).await;
+                if let Err(error) = &connected
+                    && error.kind() == io::ErrorKind::InvalidData
+                    && self.warnings.allows()
+                {
+                    tracing::warn!(%error, "TLS with another replica fails: compare the certificates and ca.crt of both");
+                }
                 return Ok(Box::new(connected.map_err(as_unreachable)?) as Box<dyn Stream>);
             }
             match self.client.connect_if_served(stream, address).await {
