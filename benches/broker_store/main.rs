@@ -16,12 +16,15 @@
 //! A missed goal is reported and does not fail the run, since figures belong to a machine; a send that
 //! fails does.
 
-#![allow(clippy::print_stdout, reason = "a benchmark reports to whoever runs it")]
+#![allow(clippy::print_stdout, clippy::print_stderr, reason = "it reports to whoever runs it")]
 
 mod pulls;
 mod raw;
 mod sends;
 mod stage;
+#[path = "../../tests/support/mod.rs"]
+#[expect(dead_code, reason = "shared with suites that need all of it")]
+mod support;
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -1,7 +1,5 @@
 //! Messages come: each synced before it is acknowledged, or not.
 
-use std::net::SocketAddr;
-use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -9,16 +7,14 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use signpost_broker::FlushMode;
 use signpost_broker::store::Store;
-use signpost_client::types::GroupList;
-use signpost_local::cluster::LocalCluster;
-use signpost_local::plan::{self, ReplicaPlan};
-use signpost_local::ports::Ports;
 use signpost_local::usage;
 use signpost_testkit::report;
-use signpost_testkit::wait::{until, until_seen};
+use signpost_testkit::wait::until;
 use tokio::task::JoinSet;
 
 use crate::stage::{self, Peer, message};
+use crate::support::cluster::{Cluster, Pairs, Settings};
+use crate::support::group::{NAME, led_by};
 use crate::{Options, Result, raw};
 
 /// Appends that wait at once where nothing else is to be the limit.
@@ -158,39 +154,26 @@ const CLIENTS: usize = 16;
 
 /// Sends to a pair of brokers that both sync each message, beside sends to one broker. All are processes of their own.
 pub(crate) async fn with_copies(options: &Options) -> Result<()> {
-    let (directory, mut ports) = (options.directory()?, Ports::default());
-    let program = Path::new(env!("CARGO_BIN_EXE_signpost"));
-    let cluster =
-        LocalCluster::new(program, directory.path(), plan::options([("cluster-id", "bench")]))?;
-    cluster.plan_replica(1, ReplicaPlan::on_loopback(&mut ports)?);
-    cluster.start_replicas().await?;
-    let names = cluster.client(Default::default())?;
-    let token = std::fs::read_to_string(cluster.data_dir(1).join("admin-token"))?;
-    names.set_token(Some(token.trim().into()));
-    until("the upgrade is finished", || names.finish_upgrade()).await;
-
-    let mut start = |process: &str, is_member: bool| -> Result<SocketAddr> {
-        let (address, mut more) = (ports.take()?, plan::on_any_disk());
-        more.extend(plan::options([("segment-size", "1GiB")]));
-        if is_member {
-            more.extend(plan::options([("name", "pair"), ("ha-listen", "127.0.0.1:0")]));
-            more.extend(plan::options([("replicate", "sync"), ("min-in-sync", "2")]));
-        }
-        cluster.start_broker(&[], process, address, more)?;
-        Ok(address)
+    let directory = options.directory()?;
+    let mut cluster = Cluster::upgraded(Settings { replicas: 1, ..Settings::measured() }).await;
+    let [single, master, slave] = [(); 3].map(|()| cluster.broker_ports()[0]);
+    let start = |process: &str, at, more: Pairs| {
+        let dir = directory.path().join(process).display().to_string();
+        let own = [("data-dir", &*dir), ("segment-size", "1GiB")];
+        let disk = [("disk-clean-above", "1"), ("disk-refuse-above", "1")];
+        cluster.start_broker(process, at, &[&own[..], &disk, more].concat())
     };
-    let (single, master) = (start("single", false)?, start("master", true)?);
-    let is_led = |list: &GroupList| list.groups.iter().any(|group| group.master.is_some());
-    until_seen("the pair has a master", || names.groups(), |seen| is_led(&seen.value)).await;
-    start("slave", true)?;
+    let member = [("name", NAME), ("replicate", "sync"), ("min-in-sync", "2")];
+    let (alone, first) = (start("single", single, &[]), start("master", master, &member));
+    led_by(&cluster, master, 1).await;
+    let second = start("slave", slave, &member);
 
     let body = options.body();
     let mut lanes = Vec::new();
-    for (address, processes) in [(master, &["master", "slave"][..]), (single, &["single"])] {
-        let peers = Peer::several(CLIENTS, address);
+    for (at, pids) in [(master, vec![first.pid(), second.pid()]), (single, vec![alone.pid()])] {
+        let peers = Peer::several(CLIENTS, at);
         until("a send is accepted", || peers[0].send(0, 0, &body)).await;
-        let pids: Option<Vec<u32>> = processes.iter().map(|name| cluster.pid(*name)).collect();
-        lanes.push((peers, pids.ok_or("a broker has ended")?));
+        lanes.push((peers, pids));
     }
     report::title(&format!(
         "replicated-sends: {CLIENTS} clients, bodies of {} bytes, a pair with --replicate sync beside one broker",

@@ -9,7 +9,7 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use signpost_broker::store::{Store, StoreOptions, read_all};
 use signpost_broker::{Broker, log_id};
@@ -18,6 +18,7 @@ use signpost_remoting::send::SendResponse;
 use signpost_remoting::{Client, ClientOptions};
 use signpost_testkit::needs::{Need, skipped};
 use signpost_testkit::requests::send;
+use signpost_testkit::wait::until_true;
 use support::{config, header, know};
 use tokio::task::JoinSet;
 
@@ -120,11 +121,7 @@ async fn fifty_kills_lose_nothing_and_leave_queues_as_a_rebuild_gives_them() {
         let senders: JoinSet<_> = (0..SENDERS).map(start).collect();
         // At another point of the load each time.
         let goal = 5 + kill * 37 % 90;
-        let deadline = Instant::now() + Duration::from_secs(30);
-        while count.load(Ordering::Relaxed) < goal {
-            assert!(Instant::now() < deadline, "only {} of {goal}", count.load(Ordering::Relaxed));
-            tokio::time::sleep(Duration::from_millis(1)).await;
-        }
+        until_true("enough are acknowledged", || count.load(Ordering::Relaxed) >= goal).await;
         drop(child);
         acknowledged.extend(senders.join_all().await.into_iter().flatten());
         // Every other time the broker recovers by itself.

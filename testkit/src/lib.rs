@@ -11,7 +11,7 @@
 //! | [`name_cluster`] | a name cluster in memory, which fails as a test wants it to |
 //! | [`needs`] | tools and minutes that a test needs; without them it is skipped, in CI it fails |
 //! | [`nonsense`] | requests that make no sense, and damaged bytes |
-//! | [`pipes`] | a listener for connections in memory |
+//! | [`pipes`] | connections in memory: a listener, and the end that a test holds |
 //! | [`power_cut`] | what a disk holds after a power cut, replayed from a record of the system calls |
 //! | [`random`] | random numbers that are the same for the same seed |
 //! | [`report`] | what benchmarks print: rounds, medians, ratios, goals |

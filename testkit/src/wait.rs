@@ -69,10 +69,11 @@ where
     looks
 }
 
-/// Looks until a condition holds.
+/// Looks every millisecond until a condition holds, so that a test can act between two syncs of a disk.
 ///
 /// # Panics
 /// When [`PATIENCE`] is over.
 pub async fn until_true(what: &str, mut holds: impl FnMut() -> bool) {
-    until(what, || std::future::ready(holds().then_some(()).ok_or("not yet"))).await;
+    let look = || std::future::ready(holds().then_some(()).ok_or("not in time"));
+    signpost_local::retry(PATIENCE, Duration::from_millis(1), look).await.expect(what);
 }

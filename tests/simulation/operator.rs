@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use hyper::Method;
 use serde_json::{Value, json};
+use signpost_chaos::access::operator::AccessOperator;
 use signpost_local::http::{Answer, Caller, Request, read_status};
 use signpost_raft::machine::NodeId;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use crate::access::admin;
 use crate::network::{http_address, peer_address};
@@ -24,16 +25,9 @@ pub(crate) async fn post(clients: Shared, at: NodeId, path: impl Into<String>, b
 
 /// Raises the cluster's version; tries until that is done.
 pub(crate) async fn finish_upgrade(clients: Shared) {
-    let mut caller = admin(&clients).caller();
-    loop {
-        for (replica, _) in (clients.settings.http)() {
-            let request = Request::new(Method::POST, "/v1/cluster/finish-upgrade", None);
-            if ask(&mut caller, replica, request).await.is_some() {
-                return;
-            }
-            sleep(PAUSE).await;
-        }
-    }
+    let mut operator = AccessOperator::new(&admin(&clients), || (clients.settings.http)());
+    let request = Request::new(Method::POST, "/v1/cluster/finish-upgrade", None);
+    while operator.insist(&request, None, Instant::now() + PATIENCE).await.is_err() {}
 }
 
 /// Adds a replica, lets it vote, and removes another one; tries until all that is done.

@@ -62,7 +62,7 @@ impl<R: Fn() -> Vec<Replica>> AccessOperator<R> {
     }
 
     /// Asks one replica after the other, or `only` one, until one has done it.
-    async fn insist(
+    pub async fn insist(
         &mut self,
         request: &Request,
         only: Option<NodeId>,

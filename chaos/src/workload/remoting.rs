@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures_util::{SinkExt as _, StreamExt as _};
 use signpost_client::BoxedStream;
 use signpost_remoting::{FrameCodec, FrameLimits, RemotingCommand, response};
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::codec::Framed;
 
@@ -27,14 +28,16 @@ pub struct RemotingConnection {
     last: i32,
     /// When sending the latest request began, after dialling and signing.
     pub(super) sent_at: Instant,
+    /// Each change closes the connection once it is idle, as a firewall does.
+    pub(super) closings: watch::Receiver<()>,
 }
 
 impl RemotingConnection {
     /// A connection that dials and signs as these clients do.
     #[must_use]
     pub fn new(clients: &ClientSettings, address: String) -> RemotingConnection {
-        let clients = clients.clone();
-        RemotingConnection { clients, address, open: None, last: 0, sent_at: Instant::now() }
+        let (clients, closings) = (clients.clone(), watch::channel(()).1);
+        Self { closings, clients, address, open: None, last: 0, sent_at: Instant::now() }
     }
 
     /// Sends a request and waits for its answer, which must be a success.
@@ -89,12 +92,12 @@ impl RemotingConnection {
         Ok(Framed::new(stream, FrameCodec::new(limits)))
     }
 
-    /// Waits until this time. The connection is closed meanwhile if the other end does so, or if `closed` ends.
-    pub(super) async fn idle(&mut self, until: Instant, closed: impl Future<Output = ()>) {
+    /// Waits until this time. The connection is closed meanwhile if the other end does so, or if `closings` changes.
+    pub(super) async fn idle(&mut self, until: Instant) {
         if let Some(frames) = &mut self.open {
             tokio::select! {
                 () = async { while let Some(Ok(_)) = frames.next().await {} } => self.open = None,
-                () = closed => self.open = None,
+                Ok(()) = self.closings.changed() => self.open = None,
                 () = sleep_until(until) => {}
             }
         }

@@ -4,7 +4,6 @@
 //! when one ends, all its sockets close at once.
 
 use std::collections::{BTreeSet, VecDeque};
-use std::future::pending;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +18,7 @@ use signpost_remoting::body::{RegisterBody, TopicConfig};
 use signpost_remoting::namesrv::RegisterBrokerHeader;
 use signpost_remoting::{PROTOCOL_VERSION, RemotingCommand, request};
 use tokio::net::TcpListener;
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
@@ -49,19 +48,18 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(25);
 #[derive(Clone)]
 pub struct StockBroker {
     /// The number that stands for it in the history.
-    pub client: u64,
-    /// Who it is.
-    pub key: BrokerKey,
+    client: u64,
+    pub(crate) key: BrokerKey,
     /// Where it says that it serves.
-    pub address: SocketAddr,
-    /// What it registers.
-    pub topics: [String; 2],
+    address: SocketAddr,
+    topics: [String; 2],
     /// Where it finds the replicas, and how it signs.
     pub clients: ClientSettings,
 }
 
 impl StockBroker {
-    fn new(client: u64, key: BrokerKey, address: SocketAddr, clients: ClientSettings) -> Self {
+    /// A broker with two topics of its own.
+    pub fn new(client: u64, key: BrokerKey, address: SocketAddr, clients: ClientSettings) -> Self {
         let topics = [0, 1].map(|topic| format!("{}-topic-{topic}", key.name));
         StockBroker { client, key, address, topics, clients }
     }
@@ -81,14 +79,8 @@ impl StockBroker {
         }
     }
 
-    /// Registers at a replica, and waits for the time of the next registration. `closed` ends when something else
-    /// closes the connection.
-    pub async fn register(
-        &self,
-        replica: NodeId,
-        connection: &mut RemotingConnection,
-        closed: impl Future<Output = ()>,
-    ) {
+    /// Registers at a replica, and waits for the time of the next registration.
+    async fn register(&self, replica: NodeId, connection: &mut RemotingConnection) {
         let (next, began) = (Instant::now() + INTERVAL, self.clients.recorder.now());
         let request = registration(&self.key, self.address, &self.topics);
         let outcome = match connection.ask(request, PATIENCE).await {
@@ -99,20 +91,21 @@ impl StockBroker {
         let lease_ttl_ms = LEASE_TTL.as_millis() as u64;
         let call = Call::Renewal(Renewal { key: self.key.clone(), lease_ttl_ms });
         self.clients.recorder.record(self.client, replica, began, call, outcome);
-        connection.idle(next, closed).await;
+        connection.idle(next).await;
     }
 
     /// Keeps a connection to each replica, and registers over each again and again. All in one task: when that is
-    /// dropped, everything has closed.
-    async fn keep_registering(self) {
+    /// dropped, everything has closed. Each change of `closings` closes the idle connections.
+    pub async fn keep_registering(self, closings: watch::Receiver<()>) {
         let (broker, replicas) = (&self, &self.clients.remoting);
         let (mut connected, mut running) = (BTreeSet::new(), FuturesUnordered::new());
         loop {
             for replica in replicas().into_iter().filter(|one| connected.insert(one.clone())) {
                 let mut connection = RemotingConnection::new(&self.clients, replica.1.clone());
+                connection.closings = closings.clone();
                 running.push(async move {
                     while replicas().contains(&replica) {
-                        broker.register(replica.0, &mut connection, pending()).await;
+                        broker.register(replica.0, &mut connection).await;
                     }
                     replica
                 });
@@ -133,7 +126,7 @@ pub async fn intrude(key: BrokerKey, address: SocketAddr, clients: ClientSetting
     loop {
         for (node, replica) in (broker.clients.remoting)() {
             let mut connection = RemotingConnection::new(&broker.clients, replica);
-            broker.register(node, &mut connection, pending()).await;
+            broker.register(node, &mut connection).await;
         }
         sleep(INTRUDER_PAUSE).await;
     }
@@ -168,7 +161,7 @@ impl StockProcess {
         if tasks.is_empty() {
             tasks.spawn(accept(TcpListener::bind(self.broker.address).await?));
             self.broker.record_start(self.may_be_dialled);
-            tasks.spawn(self.broker.clone().keep_registering());
+            tasks.spawn(self.broker.clone().keep_registering(watch::channel(()).1));
         }
         Ok(())
     }

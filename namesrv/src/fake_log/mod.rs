@@ -88,6 +88,8 @@ struct State {
     proposals: Proposals,
     held: Vec<HeldProposal>,
     proposed: Vec<RouteCommand>,
+    /// How many of its leader's proposals this log has applied.
+    replicated: usize,
     calls: Calls,
     peer: Option<Arc<dyn CallHandler>>,
     peers: BTreeMap<NodeId, Arc<dyn CallHandler>>,
@@ -129,6 +131,7 @@ impl FakeLog {
                 proposals: Proposals::Apply,
                 held: Vec::new(),
                 proposed: Vec::new(),
+                replicated: 0,
                 calls: Calls::Deliver,
                 peer: None,
                 peers: BTreeMap::new(),
@@ -253,6 +256,13 @@ impl FakeLog {
     pub fn expiries(&self) -> usize {
         use RouteCommand::{Expire, ExpireAt};
         self.proposed().iter().filter(|one| matches!(one, Expire(_) | ExpireAt { .. })).count()
+    }
+
+    /// Applies what the leader has proposed since the last call.
+    pub fn catch_up_with(&self, leader: &Self) {
+        let proposed = leader.proposed();
+        let applied = std::mem::replace(&mut self.state.lock().replicated, proposed.len());
+        proposed.into_iter().skip(applied).for_each(|command| drop(self.apply(command)));
     }
 
     pub fn last_index(&self) -> Index {

@@ -30,8 +30,6 @@ struct Pair {
     leader: Arc<NameService>,
     follower_log: Arc<FakeLog>,
     follower: Arc<NameService>,
-    /// How many of the commands that the leader has proposed the follower has applied.
-    replicated: usize,
 }
 
 impl Pair {
@@ -43,7 +41,7 @@ impl Pair {
         let ((leader_log, leader), (follower_log, follower)) = (replica(1), replica(2));
         follower_log.begin_term(1, 1);
         follower_log.set_peer(Arc::new(PeerCallHandler::to(&leader)));
-        Self { leader_log, leader, follower_log, follower, replicated: 0 }
+        Self { leader_log, leader, follower_log, follower }
     }
 
     /// Sends a request to the leader, without a caller and with 700 ms left.

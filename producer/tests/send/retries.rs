@@ -4,12 +4,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::{SinkExt as _, StreamExt as _};
 use signpost_producer::{Cause, Detector, FaultAvoidance, ProducerConfig, SendStatus};
-use signpost_remoting::{FrameCodec, RemotingCommand, request};
+use signpost_remoting::{RemotingCommand, request};
+use signpost_testkit::pipes::Wire;
 use signpost_testkit::wait::until_true;
 use tokio::time::{Instant, sleep};
-use tokio_util::codec::Framed;
 
 use crate::broker::Mode;
 use crate::{Stage, config, message, stage, stage_with};
@@ -84,17 +83,17 @@ async fn a_send_that_is_refused_until_the_deadline_is_a_definite_failure_with_th
     // This broker needs no socket, so time can be paused. Its third refusal comes 150 ms before the deadline.
     config.brokers.dial = Arc::new(|address| {
         let (near, far) = tokio::io::duplex(4096);
-        let mut frames = Framed::new(far, FrameCodec::default());
+        let mut wire = Wire::new(far);
         tokio::spawn(async move {
             let mut first = Some("topic[T] not made: there are 9 topics, the limit");
-            while let Some(Ok(asked)) = frames.next().await {
+            while let Some(asked) = wire.receive().await {
                 let mut remark = "request queueId[3] is illegal";
                 if asked.code == request::SEND_MESSAGE_V2 {
                     remark = first.take().unwrap_or(remark);
                     sleep(Duration::from_millis(950)).await;
                 }
                 let refusal = RemotingCommand::error(1, remark);
-                frames.send(RemotingCommand { opaque: asked.opaque, ..refusal }).await.unwrap();
+                wire.send(RemotingCommand { opaque: asked.opaque, ..refusal }).await;
             }
         });
         Box::pin(async move { Ok((Box::new(near) as _, address.parse().unwrap())) })

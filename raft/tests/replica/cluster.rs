@@ -18,6 +18,7 @@ use signpost_raft::machine::NodeId;
 use signpost_raft::network::{Network, Tcp, secured};
 use signpost_raft::replica::{Applied, OpenError, ProposeError, Replica};
 use signpost_raft::status::Status;
+pub(crate) use signpost_testkit::wait::until_true as until;
 use signpost_testkit::wait::{self, until_seen};
 use signpost_tls::PortSecurity;
 use tempfile::TempDir;
@@ -41,15 +42,6 @@ pub(crate) const STUCK: RangeInclusive<Duration> =
 
 pub(crate) fn soon() -> Instant {
     Instant::now() + DEADLINE
-}
-
-/// Waits until a condition holds.
-pub(crate) async fn until(what: &str, mut condition: impl FnMut() -> bool) {
-    let deadline = soon();
-    while !condition() {
-        assert!(Instant::now() < deadline, "not in time: {what}");
-        sleep(Duration::from_millis(1)).await;
-    }
 }
 
 /// A running replica in a runtime of its own. When it is dropped, it is killed like a process: its connections and its

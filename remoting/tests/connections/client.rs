@@ -7,10 +7,11 @@ use futures_util::future::{FutureExt as _, join, join_all};
 use signpost_remoting::client::Dial;
 use signpost_remoting::connection::{Cause, CloseReason};
 use signpost_remoting::{Client, ClientOptions, InvokeError, RemotingCommand, Reply, response};
+use signpost_testkit::pipes::Wire;
 use tokio::time::{Instant, sleep};
 
 use crate::SECOND;
-use crate::net::{Net, PIPE_BYTES, Raw, after_code_ms, answering, echo, request};
+use crate::net::{Net, PIPE_BYTES, after_code_ms, answering, echo, request};
 
 const BROKER: &str = "broker:10911";
 
@@ -82,7 +83,7 @@ async fn what_stood_behind_others_when_the_connection_broke_is_definite() {
         client.invoke(BROKER, request(10, 0), 10 * SECOND).await
     };
     let peer = async {
-        let stream = Raw::accept(&mut arrivals).await;
+        let stream = Wire::accept(&mut arrivals).await;
         sleep(2 * SECOND).await;
         drop(stream);
     };
@@ -101,8 +102,8 @@ async fn after_a_silent_timeout_the_next_call_takes_a_new_connection() {
         client.invoke(BROKER, request(10, 0), SECOND).await.unwrap()
     };
     let peers = async {
-        let hung = Raw::accept(&mut arrivals).await;
-        let mut good = Raw::accept(&mut arrivals).await;
+        let hung = Wire::accept(&mut arrivals).await;
+        let mut good = Wire::accept(&mut arrivals).await;
         let asked = good.receive().await.unwrap();
         good.answer(&asked, "").await;
         (hung, good)
@@ -148,10 +149,10 @@ async fn requests_of_the_server_are_answered_by_the_handler_or_with_3() {
     for (client, code) in [(plain, response::REQUEST_CODE_NOT_SUPPORTED), (serving, 0)] {
         let call = client.invoke(BROKER, request(34, 0), SECOND);
         let server = async {
-            let mut raw = Raw::accept(&mut arrivals).await;
+            let mut raw = Wire::accept(&mut arrivals).await;
             let asked = raw.receive().await.unwrap();
             // The same id from the other direction is another request.
-            let answered = raw.ask(&request(220, asked.opaque)).await;
+            let answered = raw.ask(request(220, asked.opaque)).await;
             assert_eq!((answered.code, answered.opaque), (code, asked.opaque));
             raw.answer(&asked, "heartbeat").await;
             raw

@@ -1,26 +1,22 @@
-//! A network in memory, servers on it, and peers that read and write frames themselves.
+//! A network in memory, and servers on it.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use futures_util::StreamExt as _;
 use parking_lot::Mutex;
 use signpost_remoting::connection::{CloseReason, Ended};
 use signpost_remoting::server::{Listener, SecuredListener};
 use signpost_remoting::{
-    Client, ClientOptions, Connection, FrameCodec, Handler, RemotingCommand, Reply, ServerLimits,
-    serve,
+    Client, ClientOptions, Connection, Handler, RemotingCommand, Reply, ServerLimits, serve,
 };
-use signpost_testkit::pipes::{Arrivals, peer};
-use signpost_testkit::requests::frames;
+use signpost_testkit::pipes::{Arrivals, Wire, peer};
 use signpost_testkit::wait::until_within;
 use signpost_tls::PortSecurity;
-use tokio::io::{AsyncWriteExt, DuplexStream, duplex};
+use tokio::io::{DuplexStream, duplex};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
-use tokio_util::codec::FramedRead;
 use tokio_util::sync::CancellationToken;
 
 use crate::SECOND;
@@ -148,57 +144,8 @@ impl<At> Running<At> {
 
 impl Running<Net> {
     /// A new connection to the server.
-    pub(crate) fn connect(&self) -> Raw {
-        Raw::new(self.at.connect())
-    }
-}
-
-/// A peer that reads and writes frames itself.
-pub(crate) struct Raw(FramedRead<DuplexStream, FrameCodec>);
-
-impl Raw {
-    fn new(stream: DuplexStream) -> Self {
-        Self(FramedRead::new(stream, FrameCodec::default()))
-    }
-
-    /// The next connection, for a test that plays the server.
-    pub(crate) async fn accept(arrivals: &mut Arrivals) -> Self {
-        Self::new(arrivals.0.recv().await.unwrap())
-    }
-
-    pub(crate) fn stream(&mut self) -> &mut DuplexStream {
-        self.0.get_mut()
-    }
-
-    pub(crate) async fn write(&mut self, bytes: &[u8]) {
-        self.stream().write_all(bytes).await.unwrap();
-    }
-
-    pub(crate) async fn send(&mut self, command: &RemotingCommand) {
-        self.write(&frames([command])).await;
-    }
-
-    /// Sends a request, and returns the next command.
-    pub(crate) async fn ask(&mut self, request: &RemotingCommand) -> RemotingCommand {
-        self.send(request).await;
-        self.receive().await.expect("an answer")
-    }
-
-    /// Answers a request with success and this body.
-    pub(crate) async fn answer(&mut self, asked: &RemotingCommand, body: &'static str) {
-        let mut answer = RemotingCommand::response(0).with_body(body);
-        answer.mark_response_to(asked.opaque, asked.header);
-        self.send(&answer).await;
-    }
-
-    /// The next command; none at the connection's end.
-    pub(crate) async fn receive(&mut self) -> Option<RemotingCommand> {
-        self.0.next().await.transpose().unwrap()
-    }
-
-    /// The next command, which must not come within this time.
-    pub(crate) async fn receives_nothing_for(&mut self, time: Duration) {
-        tokio::time::timeout(time, self.receive()).await.expect_err("nothing is to come");
+    pub(crate) fn connect(&self) -> Wire {
+        Wire::new(self.at.connect())
     }
 }
 

@@ -54,7 +54,7 @@ async fn a_header_is_read_over_and_believed_of_trusted_proxies_alone() {
                     tokio::task::yield_now().await;
                 }
                 assert_eq!(raw.receive().await.unwrap().body, origin);
-                assert_eq!(raw.ask(&request(105, 2)).await.body, origin);
+                assert_eq!(raw.ask(request(105, 2)).await.body, origin);
             }
         }
     }

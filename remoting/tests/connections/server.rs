@@ -8,6 +8,7 @@ use signpost_remoting::{
     Connection, FrameCodec, HeaderKind, OtherProtocol, RemotingCommand, Reply, response,
 };
 use signpost_testkit::assert_contains;
+use signpost_testkit::pipes::Wire;
 use signpost_testkit::requests::{frames, oneway};
 use signpost_tls::PortSecurity;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -15,7 +16,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::codec::FramedRead;
 
 use crate::SECOND;
-use crate::net::{Raw, after_code_ms, answering, echo, request};
+use crate::net::{after_code_ms, answering, echo, request};
 
 /// Answers code 0 at once, 1 with an error, 2 never, 3 by closing the connection.
 fn by_code(connection: &Connection, request: RemotingCommand) -> Reply {
@@ -38,8 +39,8 @@ fn large(_connection: &Connection, _request: RemotingCommand) -> Reply {
 async fn answers_overtake_each_other_and_mirror_their_requests() {
     let server = answering(after_code_ms).start();
     let mut raw = server.connect();
-    raw.send(&RemotingCommand { header: HeaderKind::Binary, ..request(300, -7) }).await;
-    raw.send(&request(100, 8)).await;
+    raw.send(RemotingCommand { header: HeaderKind::Binary, ..request(300, -7) }).await;
+    raw.send(request(100, 8)).await;
     let (first, second) = (raw.receive().await.unwrap(), raw.receive().await.unwrap());
     assert_eq!((first.opaque, first.header), (8, HeaderKind::Json));
     assert_eq!((second.opaque, second.header), (-7, HeaderKind::Binary));
@@ -50,8 +51,8 @@ async fn answers_overtake_each_other_and_mirror_their_requests() {
 async fn one_way_requests_get_no_answer_and_others_always_do() {
     let server = answering(echo).start();
     let mut raw = server.connect();
-    raw.send(&oneway(request(15, 1))).await;
-    assert_eq!(raw.ask(&request(15, 2)).await.opaque, 2);
+    raw.send(oneway(request(15, 1))).await;
+    assert_eq!(raw.ask(request(15, 2)).await.opaque, 2);
     raw.receives_nothing_for(SECOND).await;
 }
 
@@ -60,7 +61,7 @@ async fn no_more_requests_are_begun_than_may_be_in_flight() {
     let server = answering(after_code_ms).start_with(|limits| limits.connection.max_in_flight = 2);
     let mut raw = server.connect();
     for opaque in 0..5 {
-        raw.send(&request(1000, opaque)).await;
+        raw.send(request(1000, opaque)).await;
     }
     sleep(Duration::from_millis(500)).await;
     assert_eq!(server.begun(), 2);
@@ -75,7 +76,7 @@ async fn a_connection_is_closed_when_nothing_moves_for_the_idle_time() {
     let server = answering(echo).start();
     let mut raw = server.connect();
     sleep(100 * SECOND).await;
-    raw.ask(&request(34, 1)).await;
+    raw.ask(request(34, 1)).await;
     let moved = Instant::now();
     assert_eq!(raw.receive().await, None);
     let idle = moved.elapsed();
@@ -133,7 +134,7 @@ async fn a_peer_that_does_not_end_its_frame_is_cut_off() {
 async fn a_peer_that_reads_slowly_but_steadily_gets_everything() {
     let server = answering(large).start();
     let mut raw = server.connect();
-    raw.send(&request(11, 1)).await;
+    raw.send(request(11, 1)).await;
     let mut read = 0;
     while read < 10_000 {
         sleep(10 * SECOND).await;
@@ -148,11 +149,11 @@ async fn a_shutdown_answers_what_was_begun_and_begins_nothing() {
     let mut server = answering(after_code_ms).start();
     let mut raw = server.connect();
     let mut resting = server.connect();
-    raw.send(&request(2000, 1)).await;
+    raw.send(request(2000, 1)).await;
     sleep(SECOND).await;
     server.stop.cancel();
     sleep(Duration::from_millis(100)).await;
-    raw.send(&request(1, 2)).await;
+    raw.send(request(1, 2)).await;
     assert_eq!(resting.receive().await, None, "a connection at rest closes at once");
     assert_eq!(raw.receive().await.unwrap().opaque, 1);
     assert_eq!(raw.receive().await, None);
@@ -164,7 +165,7 @@ async fn a_shutdown_answers_what_was_begun_and_begins_nothing() {
 async fn a_shutdown_ends_even_when_an_answer_does_not_come() {
     let mut server = answering(by_code).start_with(|limits| limits.drain = 3 * SECOND);
     let mut raw = server.connect();
-    raw.send(&request(2, 1)).await;
+    raw.send(request(2, 1)).await;
     sleep(SECOND).await;
     let began = Instant::now();
     server.shut_down().await;
@@ -176,9 +177,9 @@ async fn a_shutdown_ends_even_when_an_answer_does_not_come() {
 async fn connections_beyond_the_bound_wait_for_a_place() {
     let server = answering(echo).start_with(|limits| limits.max_connections = 1);
     let mut first = server.connect();
-    first.ask(&request(105, 1)).await;
+    first.ask(request(105, 1)).await;
     let mut second = server.connect();
-    second.send(&request(105, 2)).await;
+    second.send(request(105, 2)).await;
     second.receives_nothing_for(SECOND).await;
     drop(first);
     assert_eq!(second.receive().await.unwrap().opaque, 2);
@@ -193,8 +194,8 @@ async fn when_all_places_are_taken_the_most_silent_connections_make_room() {
         echo(connection, request)
     })
     .start_with(|limits| (limits.max_connections, limits.silence) = (3, Some(2 * SECOND)));
-    let ask = async |raw: &mut Raw, code| {
-        timeout(3 * SECOND, raw.ask(&request(code, 7))).await.expect("it is served")
+    let ask = async |raw: &mut Wire, code| {
+        timeout(3 * SECOND, raw.ask(request(code, 7))).await.expect("it is served")
     };
     let mut kept = server.connect();
     ask(&mut kept, 103).await;
@@ -213,7 +214,7 @@ async fn when_all_places_are_taken_the_most_silent_connections_make_room() {
     // The next one waits until one of those that ask has been silent for as long.
     let mut next = server.connect();
     let (begun, mut answered) = (Instant::now(), None);
-    next.send(&request(105, 7)).await;
+    next.send(request(105, 7)).await;
     while answered.is_none() {
         ask(&mut busy, 105).await;
         answered = timeout(SECOND, next.receive()).await.ok();
@@ -233,7 +234,7 @@ async fn what_is_no_frame_closes_the_connection_after_earlier_answers() {
         (&[0, 0, 0, 6, 0, 0, 0, 2, b'{', b'!'], "cannot be read"),
     ] {
         let mut raw = server.connect();
-        raw.send(&request(105, 1)).await;
+        raw.send(request(105, 1)).await;
         raw.write(bytes).await;
         assert_eq!(raw.receive().await.unwrap().opaque, 1);
         assert_eq!(raw.receive().await, None);
@@ -278,7 +279,7 @@ async fn peers_of_other_protocols_are_told_so_in_their_own() {
 async fn an_answer_over_the_limit_becomes_an_error() {
     let server =
         answering(large).start_with(|limits| limits.connection.frame.max_frame_bytes = 1000);
-    let answer = server.connect().ask(&request(11, 9)).await;
+    let answer = server.connect().ask(request(11, 9)).await;
     assert_eq!((answer.code, answer.opaque), (response::SYSTEM_ERROR, 9));
     assert!(answer.remark.unwrap().contains("over the limit"));
 }
@@ -293,10 +294,10 @@ async fn a_handler_that_panics_costs_its_connection_only() {
     let mut good = server.connect();
     for _ in 0..3 {
         let mut bad = server.connect();
-        bad.send(&request(666, 1)).await;
+        bad.send(request(666, 1)).await;
         assert_eq!(bad.receive().await, None);
     }
-    assert_eq!(good.ask(&request(105, 2)).await.opaque, 2);
+    assert_eq!(good.ask(request(105, 2)).await.opaque, 2);
     assert_eq!(server.take_reasons(), vec![CloseReason::Panicked; 3]);
 }
 
@@ -335,10 +336,10 @@ async fn a_peer_closes_cleanly_unless_it_waits_for_an_answer_or_has_just_got_an_
     ] {
         let mut raw = server.connect();
         if let Some(held) = &held {
-            raw.send(held).await;
+            raw.send(held.clone()).await;
         }
         for code in asked {
-            raw.ask(&request(*code, 2)).await;
+            raw.ask(request(*code, 2)).await;
         }
         drop(raw);
         let ended = server.next_end().await;
@@ -364,12 +365,12 @@ async fn requests_that_were_not_begun_count_too() {
 async fn what_we_close_is_not_closed_by_the_peer() {
     let server = answering(by_code).start();
     let mut raw = server.connect();
-    raw.send(&request(3, 1)).await;
+    raw.send(request(3, 1)).await;
     assert_eq!(raw.receive().await, None);
     assert!(!server.next_end().await.is_clean_close_by_peer());
 
     let mut waiting = server.connect();
-    waiting.send(&request(2, 1)).await;
+    waiting.send(request(2, 1)).await;
     sleep(SECOND).await;
     server.stop.cancel();
     sleep(SECOND).await;

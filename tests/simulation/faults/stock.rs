@@ -2,11 +2,10 @@
 //! close although they live.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use signpost_chaos::random::Random;
-use signpost_chaos::workload::remoting::RemotingConnection;
 use signpost_chaos::workload::stock::StockBroker;
 use signpost_namesrv::routes::command::BrokerKey;
 use tokio::sync::watch;
@@ -96,27 +95,14 @@ impl StockBrokers {
 /// Registers at every replica again and again. When it is killed, its connections close and its port refuses.
 async fn run(number: u64, shared: Shared, kill: CancellationToken, closings: watch::Receiver<()>) {
     let key = BrokerKey { cluster: CLUSTER.into(), name: format!("stock-{number}"), id: 0 };
-    let topics = [0, 1].map(|topic| format!("topic-{topic}-of-{}", key.name));
     let listener = shared.nic.bind(FIRST_PORT + number as u16);
-    let (client, address) = (FIRST_CLIENT + number, listener.address());
-    let broker = &StockBroker { client, key, address, topics, clients: shared.settings };
+    // A replica that joins later gets no connection from this process.
+    let (replicas, mut clients) = ((shared.settings.remoting)(), shared.settings);
+    clients.remoting = Arc::new(move || replicas.clone());
+    let broker = StockBroker::new(FIRST_CLIENT + number, key, listener.address(), clients);
     broker.record_start(true);
-    let keep_registering = |(node, address)| {
-        let mut connection = RemotingConnection::new(&broker.clients, address);
-        let mut closings = closings.clone();
-        async move {
-            loop {
-                let closed = async {
-                    if closings.changed().await.is_err() {
-                        std::future::pending::<()>().await;
-                    }
-                };
-                broker.register(node, &mut connection, closed).await;
-            }
-        }
-    };
     tokio::select! {
-        _ = join_all((broker.clients.remoting)().into_iter().map(keep_registering)) => {}
+        () = broker.clone().keep_registering(closings) => {}
         () = async { while listener.accept().await.is_ok() {} } => {}
         () = kill.cancelled() => {}
     }

@@ -23,7 +23,7 @@ fn replica(node_id: NodeId, key: Option<u8>) -> (Arc<FakeLog>, Arc<NameService>)
 impl Pair {
     /// Both have applied that the upgrade is finished, and that there is an administrator `ops`.
     async fn secured() -> Self {
-        let mut pair = Self::of(|node_id| replica(node_id, Some(1)));
+        let pair = Self::of(|node_id| replica(node_id, Some(1)));
         pair.leader_log.set_peer(Arc::new(PeerCallHandler::to(&pair.follower)));
         let (operator, deadline) = (pair.leader.by_operator(), pair.leader.deadline());
         let finished = operator.finish_upgrade(deadline).await.expect("all are new");
@@ -33,23 +33,15 @@ impl Pair {
         let proof = NewProof::Certificate("OPS.example".into());
         let added = operator.add_proof(ops(), proof, deadline).await.expect("added");
         assert_eq!(added.label, "cert:ops.example");
-        pair.replicate();
+        pair.follower_log.catch_up_with(&pair.leader_log);
         pair
     }
 
-    /// Has the follower apply what the leader has proposed since.
-    fn replicate(&mut self) {
-        for command in self.leader_log.proposed().into_iter().skip(self.replicated) {
-            self.follower_log.apply(command);
-            self.replicated += 1;
-        }
-    }
-
-    async fn set_mode(&mut self, mode: AccessMode, force: bool) -> Result<(), ServiceError> {
+    async fn set_mode(&self, mode: AccessMode, force: bool) -> Result<(), ServiceError> {
         let change = ModeChange { mode: Some(mode), anonymous_reads: None, force };
         let operator = self.leader.by_operator();
         operator.change_access_mode(change, self.leader.deadline()).await?;
-        self.replicate();
+        self.follower_log.catch_up_with(&self.leader_log);
         Ok(())
     }
 }
@@ -71,7 +63,7 @@ fn refused_with(error: ServiceError, status: u16, words: &str) {
 
 #[tokio::test(start_paused = true)]
 async fn a_removed_credential_is_refused_by_the_leader_although_the_called_replica_lags() {
-    let mut pair = Pair::secured().await;
+    let pair = Pair::secured().await;
     pair.set_mode(AccessMode::Enforced, false).await.expect("nobody would be refused");
     let (deadline, caller) = (pair.leader.deadline(), ops(&pair.follower));
     let register = registration("a", 1, &["T"]);
@@ -88,13 +80,13 @@ async fn a_removed_credential_is_refused_by_the_leader_although_the_called_repli
     assert_eq!(renewed, [StockRenewalAnswer::CompareAnew, unchanged]);
     let refused = caller.heartbeat(heartbeat(epoch), deadline).await.expect_err("removed");
     refused_with(refused, 403, "credential \"ops\" (cert:ops.example) was removed");
-    pair.replicate();
+    pair.follower_log.catch_up_with(&pair.leader_log);
     assert!(pair.follower.access.holder_of_certificate(&["ops.example".to_owned()]).is_none());
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_credential_that_is_removed_while_its_write_is_under_way_writes_nothing() {
-    let mut pair = Pair::secured().await;
+    let pair = Pair::secured().await;
     pair.set_mode(AccessMode::Enforced, false).await.expect("nobody would be refused");
     let (deadline, caller) = (pair.leader.deadline(), ops(&pair.leader));
     pair.leader_log.set_proposals(Proposals::Hold);
@@ -111,7 +103,7 @@ async fn a_credential_that_is_removed_while_its_write_is_under_way_writes_nothin
 
 #[tokio::test(start_paused = true)]
 async fn the_rules_are_enforced_when_nobody_would_be_refused_any_more() {
-    let mut pair = Pair::secured().await;
+    let pair = Pair::secured().await;
     pair.set_mode(AccessMode::Observe, false).await.expect("always possible");
     let deadline = pair.leader.deadline();
     let host = Some([10, 0, 0, 7].into());
@@ -151,7 +143,7 @@ async fn the_rules_are_enforced_when_nobody_would_be_refused_any_more() {
 
 #[tokio::test(start_paused = true)]
 async fn operators_calls_need_an_administrator_in_every_mode() {
-    let mut pair = Pair::secured().await;
+    let pair = Pair::secured().await;
     for mode in [AccessMode::Open, AccessMode::Observe, AccessMode::Enforced] {
         pair.set_mode(mode, true).await.expect("changed");
         for service in [&pair.leader, &pair.follower] {
@@ -169,7 +161,7 @@ async fn operators_calls_need_an_administrator_in_every_mode() {
 
 #[tokio::test(start_paused = true)]
 async fn signing_keys_need_the_same_secrets_key_on_all_replicas() {
-    let mut pair = Pair::secured().await;
+    let pair = Pair::secured().await;
     let deadline = pair.leader.deadline();
     let add = async |service: &Arc<NameService>, access_key: &str, secret: &str| {
         let key = SigningKey { access_key: access_key.into(), secret_key: secret.into() };
@@ -177,7 +169,7 @@ async fn signing_keys_need_the_same_secrets_key_on_all_replicas() {
     };
     let added = add(&pair.follower, "ak", "not-a-real-secret").await.expect("added");
     assert_eq!(added.label, "key:ak");
-    pair.replicate();
+    pair.follower_log.catch_up_with(&pair.leader_log);
     for service in [&pair.leader, &pair.follower] {
         let signer = service.access.signer("ak").expect("decrypted").expect("known");
         let mut request = signpost_remoting::RemotingCommand::request(105);
@@ -243,7 +235,7 @@ async fn an_upgrade_is_finished_when_all_members_are_new() {
 
 #[tokio::test(start_paused = true)]
 async fn calls_without_a_caller_are_refused_once_the_rules_are_enforced() {
-    let mut pair = Pair::secured().await;
+    let pair = Pair::secured().await;
     let put = || {
         let brokers = [("a".to_owned(), queues())].into();
         Request::PutTopic { topic: "T".into(), brokers }

@@ -152,16 +152,16 @@ async fn no_damaged_record_is_ever_accepted() {
     reopen(disk.image_at(steps, Loss::Kept, 0)).await.expect("undamaged, it opens");
 
     for round in 0..DAMAGE_ROUNDS {
-        let (table, key, value) = &rows[script.random(rows.len() as u64) as usize];
-        let other = &rows[script.random(rows.len() as u64) as usize].2;
+        let (table, key, value) = &rows[script.chance.below(rows.len())];
+        let other = &rows[script.chance.below(rows.len())].2;
         let mut changed = value.clone();
-        let at = script.random(value.len() as u64) as usize;
-        let kind = script.random(5);
+        let at = script.chance.below(value.len());
+        let kind = script.chance.below(5);
         match kind {
             0 | 1 => {
-                for _ in 0..=script.random(3) {
-                    let at = script.random(value.len() as u64) as usize;
-                    changed[at] ^= 1 << script.random(8);
+                for _ in 0..=script.chance.below(3) {
+                    let at = script.chance.below(value.len());
+                    changed[at] ^= 1 << script.chance.below(8);
                 }
             }
             2 => changed.truncate(at),

@@ -38,7 +38,7 @@ pub(super) struct Script {
     pub(super) disk: SimulatedDisk,
     pub(super) store: Store,
     machine: MachineStore,
-    chance: Random,
+    pub(super) chance: Random,
     term: u64,
     /// What the store holds when the running operation is acknowledged.
     attempted: Held,
@@ -85,17 +85,12 @@ impl Script {
         script
     }
 
-    /// A number below `bound`.
-    pub(super) fn random(&mut self, bound: u64) -> u64 {
-        self.chance.below(bound)
-    }
-
     /// Performs one operation, whichever the seed says.
     async fn step(&mut self) -> io::Result<()> {
-        match self.random(20) {
+        match self.chance.below(20) {
             0..=9 => {
                 let first = self.attempted.last() + 1;
-                let indices = first..=first + self.random(5);
+                let indices = first..=first + self.chance.below(5);
                 let entries = indices.map(|index| self.new_entry(index)).collect();
                 self.append(entries).await
             }
@@ -114,8 +109,8 @@ impl Script {
 
     fn new_entry(&mut self, index: Index) -> Entry {
         // Every tenth takes several rows.
-        let bytes = if self.random(10) == 0 { 20_000 + self.random(90_000) } else { 20 };
-        toy::entry(self.term, index, bytes as usize)
+        let bytes = if self.chance.one_in(10) { 20_000 + self.chance.below(90_000) } else { 20 };
+        toy::entry(self.term, index, bytes)
     }
 
     async fn append(&mut self, entries: Vec<Entry>) -> io::Result<()> {
@@ -127,8 +122,8 @@ impl Script {
     }
 
     async fn vote(&mut self) -> io::Result<()> {
-        self.term += 1 + self.random(2);
-        let vote = Vote::new(self.term, 1 + self.random(3));
+        self.term += 1 + self.chance.below(2);
+        let vote = Vote::new(self.term, 1 + self.chance.below(3));
         self.attempted.vote = Some(vote);
         self.store.log.save_vote(&vote).await?;
         self.acknowledge();
@@ -138,7 +133,7 @@ impl Script {
     async fn truncate(&mut self) -> io::Result<()> {
         let applied = index_of(self.machine.applied_state().await?.0);
         let span = self.attempted.last().saturating_sub(applied);
-        let kept = applied + self.random(span + 1);
+        let kept = applied + self.chance.below(span + 1);
         let Some(entry) = self.attempted.entries.get(&kept) else { return Ok(()) };
         let kept = entry.log_id;
         self.attempted.entries.retain(|index, _| *index <= kept.index);
@@ -149,7 +144,7 @@ impl Script {
 
     async fn apply(&mut self) -> io::Result<()> {
         let next = self.machine.applied_state().await?.0.next_index();
-        let count = 1 + self.random(8) as usize;
+        let count = 1 + self.chance.below(8) as usize;
         let entries = self.attempted.entries.range(next..).take(count);
         let entries: Vec<_> = entries.map(|(_, entry)| entry.clone()).collect();
         let Some(last) = entries.last().map(|entry| entry.log_id) else { return Ok(()) };
@@ -171,7 +166,7 @@ impl Script {
         if first > snapshot.index {
             return Ok(());
         }
-        let upto = first + self.random(snapshot.index - first + 1);
+        let upto = first + self.chance.below(snapshot.index - first + 1);
         let Some(entry) = self.attempted.entries.get(&upto) else { return Ok(()) };
         self.purge_upto(entry.log_id).await
     }
@@ -186,7 +181,7 @@ impl Script {
 
     /// Takes over a snapshot that another replica has built, ahead of this log.
     async fn install(&mut self) -> io::Result<()> {
-        let index = self.attempted.last() + 1 + self.random(5);
+        let index = self.attempted.last() + 1 + self.chance.below(5);
         let other = toy::open(SimulatedDisk::new(index)).await?;
         let (mut leader, _) = toy::machine(&other);
         let entries = (1..=index).map(|index| toy::entry(self.term, index, 700));

@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use signpost_api::NewProof;
 use signpost_remoting::{RemotingCommand, request, response};
+use signpost_testkit::pipes::Wire;
 use signpost_testkit::requests::oneway;
 use signpost_testkit::stock_broker::{Stock, stock};
 use tokio::time::sleep;
 
-use super::scene::{ClusterScene, HOST, Wire};
+use super::scene::{ClusterScene, HOST};
 use crate::access::{AccessChange, AccessMode, AccessRole};
 use crate::answers::ModeChange;
 use crate::fake_log::{master, registration};
@@ -120,5 +121,5 @@ async fn one_way_heartbeats_that_are_refused_are_counted() {
         wire.send(oneway(Stock::new("b", &[]).heartbeat())).await;
         scene.until(Duration::from_secs(1), |_| denied() == refused).await;
     }
-    assert!(!wire.closes_within(Duration::from_secs(1)).await);
+    wire.receives_nothing_for(Duration::from_secs(1)).await;
 }

@@ -211,7 +211,7 @@ async fn a_follower_that_learns_of_an_expiry_from_a_snapshot_closes_the_connecti
     let mut wires = scene.listening(&[2], &stock()).await;
     let (leader, follower) = (&scene.leader().log, &scene.replica(2).log);
     follower.install_snapshot_of(leader);
-    assert!(!wires.to(2).closes_within(GRACE).await);
+    wires.to(2).receives_nothing_for(GRACE).await;
     leader.apply(expiry(master("a"), scene.epoch("a").expect("registered")));
     follower.install_snapshot_of(leader);
     assert!(wires.to(2).closes_within(GRACE).await);
@@ -223,12 +223,12 @@ async fn a_silent_broker_that_expired_is_told_by_closing_its_connections() {
     let scene = ClusterScene::with(|config| config.timings.lease_ttl = Duration::from_secs(60));
     let mut wires = registered(&scene).await;
     let wire = wires.to(1);
-    assert!(!wire.closes_within(Duration::from_secs(55)).await);
+    wire.receives_nothing_for(Duration::from_secs(55)).await;
     assert!(wire.closes_within(Duration::from_secs(30)).await);
     assert!(!scene.is_alive("a"));
     // It wakes, and is back with its next registration.
     let mut again = scene.leader().connect();
     again.register_ok(&stock()).await;
     assert!(scene.is_alive("a"));
-    assert!(!again.closes_within(Duration::from_secs(20)).await);
+    again.receives_nothing_for(Duration::from_secs(20)).await;
 }

@@ -38,7 +38,7 @@ async fn unchanged_is_answered_only_after_the_leader_and_with_a_quorum() {
     scene.leader().log.set_rounds(Rounds::Hold);
     wires.send(stock.registration()).await;
     let wire = wires.to(2);
-    assert!(!wire.closes_within(Duration::from_secs(3)).await, "no answer meanwhile");
+    wire.receives_nothing_for(Duration::from_secs(3)).await;
     for wire in wires.each() {
         assert_eq!(wire.answered().await, response::SYSTEM_ERROR);
     }
@@ -63,7 +63,7 @@ async fn a_registration_survives_an_election() {
     scene.replica(2).log.set_status(|status| status.leader = None);
     let wire = wires.to(2);
     wire.send(stock.registration()).await;
-    assert!(!wire.closes_within(Duration::from_secs(2)).await);
+    wire.receives_nothing_for(Duration::from_secs(2)).await;
     scene.replica(2).log.set_status(|status| status.leader = Some(1));
     assert_eq!(wire.answered().await, response::SUCCESS);
 }

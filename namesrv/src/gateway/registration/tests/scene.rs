@@ -6,19 +6,17 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use futures_util::{SinkExt as _, StreamExt as _};
 use parking_lot::Mutex;
 use signpost_raft::machine::{Index, NodeId};
 use signpost_raft::network::{Network, NetworkFuture, Stream};
 use signpost_raft::replica::CallFuture;
-use signpost_remoting::{FrameCodec, RemotingCommand, ServerLimits, response, serve};
-use signpost_testkit::pipes::{self, Arrivals};
+use signpost_remoting::{RemotingCommand, ServerLimits, serve};
+use signpost_testkit::pipes::{self, Arrivals, Wire};
 use signpost_testkit::stock_broker::{Stock, stock};
 use signpost_testkit::wait::until_within;
 use tokio::io::{DuplexStream, duplex};
 use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep, timeout};
-use tokio_util::codec::Framed;
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::super::Registrations;
@@ -35,9 +33,6 @@ const PIPE_BYTES: usize = 256 * 1024;
 
 /// The process of a replica that was restarted.
 const RESTARTED: u64 = 2;
-
-/// In each log before the first command.
-const BLANK_ENTRIES: usize = 2;
 
 /// One replica and its server for brokers.
 pub(super) struct SceneReplica {
@@ -130,7 +125,7 @@ impl SceneReplica {
     pub(super) fn connect(&self) -> Wire {
         let (near, far) = duplex(PIPE_BYTES);
         self.arrivals.send(far).expect("the server accepts it");
-        Wire(Framed::new(near, FrameCodec::default()))
+        Wire::new(near)
     }
 }
 
@@ -158,12 +153,8 @@ impl ClusterScene {
 
     /// Applies on the followers what the leader has proposed: their logs do not do it by themselves.
     pub(super) async fn replicate(&self) {
-        let proposed = self.proposed();
         for follower in self.replicas.values().skip(1) {
-            let applied = usize::try_from(follower.log.last_index()).expect("few") - BLANK_ENTRIES;
-            for command in &proposed[applied..] {
-                follower.log.apply(command.clone());
-            }
+            follower.log.catch_up_with(&self.leader().log);
         }
         // Their servers learn of it.
         sleep(Duration::from_millis(1)).await;
@@ -276,54 +267,6 @@ pub(super) async fn with_stock() -> (ClusterScene, Stock, Wires) {
     let scene = ClusterScene::new();
     let wires = scene.broker(&stock()).await;
     (scene, stock(), wires)
-}
-
-/// One connection of a broker. Dropped, it is closed by the broker.
-pub(super) struct Wire(Framed<DuplexStream, FrameCodec>);
-
-impl Wire {
-    pub(super) async fn send(&mut self, command: RemotingCommand) {
-        self.0.send(command).await.expect("the server reads");
-    }
-
-    /// The next answer; None: the connection has ended.
-    async fn receive(&mut self) -> Option<RemotingCommand> {
-        Some(self.0.next().await?.expect("frames only"))
-    }
-
-    /// The code of the next answer.
-    pub(super) async fn answered(&mut self) -> i32 {
-        self.receive().await.expect("an answer").code
-    }
-
-    pub(super) async fn ask(&mut self, command: RemotingCommand) -> RemotingCommand {
-        self.try_ask(command).await.expect("an open connection")
-    }
-
-    /// The answer; None: the connection has ended.
-    pub(super) async fn try_ask(&mut self, command: RemotingCommand) -> Option<RemotingCommand> {
-        self.0.send(command).await.ok()?;
-        timeout(Duration::from_secs(60), self.receive()).await.expect("an answer in time")
-    }
-
-    pub(super) async fn register_ok(&mut self, broker: &Stock) -> RemotingCommand {
-        self.ask_ok(broker.registration()).await
-    }
-
-    pub(super) async fn ask_ok(&mut self, command: RemotingCommand) -> RemotingCommand {
-        let answer = self.ask(command).await;
-        assert_eq!((answer.code, &answer.remark), (response::SUCCESS, &None));
-        answer
-    }
-
-    pub(super) async fn unregister_ok(&mut self, broker: &Stock) {
-        self.ask_ok(broker.unregistration()).await;
-    }
-
-    /// Is it closed by the other end within this time?
-    pub(super) async fn closes_within(&mut self, time: Duration) -> bool {
-        timeout(time, self.receive()).await.is_ok_and(|received| received.is_none())
-    }
 }
 
 /// The connections of one process, by replica.
