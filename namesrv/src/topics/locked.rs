@@ -57,8 +57,17 @@ impl<'s> LockedTopic<'s> {
     ) -> Result<Self, ServiceError> {
         let _lock = service.topics.locks.lock(topic, deadline).await?;
         let term = service.rounds.confirm_as_leader(deadline).await?.term;
-        let left = pending::of_topic(&service.published.load().tables, topic);
-        Ok(Self { service, topic, deadline, left, term, _lock })
+        let tables = &service.published.load().tables;
+        let left = pending::of_topic(tables, topic);
+        let mut locked = Self { service, topic, deadline, left: left.clone(), term, _lock };
+        for (broker, todo) in left {
+            if pending::is_routed_again(tables, topic, &broker, &todo) {
+                tracing::warn!(topic, broker, "a deletion is dropped: the topic is in use again");
+                locked.set_left(&broker, Todo { delete: None, ..todo });
+                locked.remember().await?;
+            }
+        }
+        Ok(locked)
     }
 
     /// Fails if another replica may have led meanwhile. The lock keeps out only the changes of this replica.

@@ -162,7 +162,7 @@ impl Topics {
         let is_deleted =
             |name: &&BrokerName| !self.deleted(name, true, |it| it == topic).is_empty();
         let Some(name) = to.keys().find(is_deleted) else { return Ok(()) };
-        let advice = "use `signpost topic create` at an upgraded replica";
+        let advice = "use `signpost topic create` (during an upgrade, at an upgraded replica)";
         Err(Unavailable::Refused(format!("{name} {UNDELETED} {topic}: {advice}")))
     }
 

@@ -21,13 +21,11 @@ pub(crate) fn listed(
     rows.map(|(topic, row)| (&**topic, decode(topic, &row.value)))
 }
 
-/// Whether the topic is routed to a broker that is still to delete it. A leader of the first release causes that, because
-/// it ignores these rows. The broker may have acknowledged new messages since, so it must not be told of the deletion.
+/// Whether the topic is routed to a stock broker that is still to delete it, usually by a leader of the first release,
+/// which ignores these rows. That broker may have acknowledged new messages since, so the deletion is void.
 pub(crate) fn is_routed_again(tables: &RouteTables, topic: &str, name: &str, todo: &Todo) -> bool {
-    // An embedded broker that has deleted and created the topic by itself takes no message until it has been told.
-    let is_stock = || tables.live_master(name).is_some_and(|of| of.protocol == Protocol::Remoting);
-    let is_routed = tables.queue(topic, name).is_some();
-    todo.delete.is_some() && is_routed && (todo.put.is_none() || is_stock())
+    let is_stock = tables.live_master(name).is_some_and(|of| of.protocol == Protocol::Remoting);
+    todo.delete.is_some() && is_stock && tables.queue(topic, name).is_some()
 }
 
 /// Whether anything is left to do.

@@ -204,10 +204,11 @@ async fn a_deletion_is_dropped_if_the_first_release_has_routed_the_topic_again()
     let (address, broker) = listen("127.0.0.1:0", Broker::default()).await;
     let stock = Register { address: address.to_string(), ..stock_master("a", &["T", "U"]) };
     scene.register_stock(stock.clone(), None).await.expect("registered");
-    scene.log.apply(put_kv(PENDING_TOPICS, "T", r#"{"a":{"delete":1}}"#));
+    let row = r#"{"a":{"delete":1,"put":{"index":2,"queues":{"writeQueueNums":3}}}}"#;
+    scene.log.apply(put_kv(PENDING_TOPICS, "T", row));
     assert!(scene.service.topics.without_deleted(&stock, true).topics.contains("T"));
     until_true("the deletion is dropped", || !scene.is_pending()).await;
-    assert_eq!((asked(&broker), scene.is_routed("T")), (vec![], true));
+    assert_eq!((asked(&broker), scene.is_routed("T")), (vec![created("T", 3)], true));
 }
 
 #[tokio::test]
@@ -359,7 +360,6 @@ async fn a_leader_that_was_replaced_for_a_while_keeps_the_pending_row_of_the_oth
         let broker = Broker { meanwhile: Some((scene.log.clone(), newer)), ..Broker::default() };
         let (_, broker) = scene.start(broker, &["T"]).await;
         if is_of_worker {
-            scene.log.apply(RouteCommand::DeleteTopic { topic: "T".into(), cluster: None });
             scene.log.apply(put_kv(PENDING_TOPICS, "T", r#"{"a":{"delete":1}}"#));
         } else {
             scene.change("T", TopicChange::Delete).await.expect("deleted");

@@ -112,7 +112,7 @@ impl NameService {
         }
     }
 
-    /// Whether a change can be forgotten that is pending for a broker that cannot or must not be called.
+    /// Whether a change can be forgotten that is pending for a broker that cannot be called.
     fn is_wait_over(
         &self,
         name: &BrokerName,
@@ -147,8 +147,7 @@ impl NameService {
         let mut locked = LockedTopic::lock(self, topic, deadline).await?;
         let Some(todo) = locked.left.remove(name) else { return Ok(()) };
         let reach = self.reach(&self.published.load().tables, name).await;
-        let is_in_use = pending::is_routed_again(&self.published.load().tables, topic, name, &todo);
-        if is_in_use || !matches!(reach, Reach::Calls(_)) {
+        if !matches!(reach, Reach::Calls(_)) {
             let is_over = self.is_wait_over(name, topic, &todo, seen);
             return if is_over { Ok(locked.remember().await?) } else { Ok(()) };
         }
