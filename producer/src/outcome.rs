@@ -135,7 +135,7 @@ pub enum Cause {
         reason: String,
     },
     /// The selector named no queue of the topic.
-    #[error("the selector chose no queue of topic {topic}")]
+    #[error("the selector chose no queue of topic {topic}, or one that is not writable now")]
     NotSelected {
         /// The topic.
         topic: String,

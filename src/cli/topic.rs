@@ -123,7 +123,7 @@ async fn run_create(client: &Client, create: &Create, format: Format) -> Result<
         if read < written {
             return Err(Failure::usage(format!(
                 "with {read} queues to read and {written} to write, nobody would read the messages in {} of them: \
-                 change --write-queues first, or add --force",
+                 change --write-queues first, leave out brokers that lack the topic with --brokers, or add --force",
                 written - read
             )));
         }
