@@ -135,6 +135,12 @@ impl CallError {
         }
     }
 
+    /// Whether access control has refused the call. Trying again helps only with another credential.
+    #[must_use]
+    pub fn is_denied(&self) -> bool {
+        matches!(self.status(), Some(401 | 403))
+    }
+
     /// The HTTP status, if a replica refused the call.
     #[must_use]
     pub fn status(&self) -> Option<u16> {

@@ -194,15 +194,19 @@ impl WatchTask {
     /// Runs until it is cancelled or the watch is dropped.
     async fn run(mut self) {
         let has_topics = |topics: &BTreeSet<String>| !topics.is_empty();
+        let mut was_denied = false;
         while let Ok(topics) = self.wanted.wait_for(has_topics).await.map(|now| now.clone()) {
             let generation = self.client.history().borrow().generation;
             match self.read(&topics).await {
                 Ok(answer) => {
-                    self.failures = 0;
+                    (self.failures, was_denied) = (0, false);
                     self.publish(&topics, generation, answer);
                     self.long_poll(&topics).await;
                 }
                 Err(error) => {
+                    if error.is_denied() && !std::mem::replace(&mut was_denied, true) {
+                        tracing::warn!(%error, "routes are denied, so new queues and masters are not seen");
+                    }
                     tracing::debug!(%error, "cannot read routes; the cached routes stay in use");
                     self.pause().await;
                 }

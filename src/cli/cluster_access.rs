@@ -15,7 +15,7 @@ use crate::text;
 /// No token file is larger.
 const TOKEN_BYTES_MAX: u64 = 4096;
 
-/// How often a service looks whether it has another token.
+/// How often a running command looks whether it has another token.
 const LOOK_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Clone, Default, Args)]
@@ -68,7 +68,9 @@ impl ClusterAccess {
 
     /// Gives the client each new token that is written into the file, for as long as the future is polled.
     pub(crate) async fn keep_token_fresh(self, client: Client) {
-        while self.token_file.is_some() {
+        // A pipe cannot be read again.
+        let Some(_) = self.token_file.as_ref().filter(|file| file.is_file()) else { return };
+        loop {
             tokio::time::sleep(LOOK_INTERVAL).await;
             let access = self.clone();
             match tokio::task::spawn_blocking(move || access.token()).await {

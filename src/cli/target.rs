@@ -136,6 +136,9 @@ impl Target {
             Ok(token) => client.set_token(token),
             Err(why) => tracing::warn!("{why}: going on without a token"),
         }
+        if let Ok(runtime) = tokio::runtime::Handle::try_current() {
+            runtime.spawn(self.access.clone().keep_token_fresh(client.clone()));
+        }
         Ok(client)
     }
 

@@ -63,6 +63,8 @@ struct Master {
     address: Option<String>,
     /// Whether it was reported as not answering. That is said once for all its queues.
     is_silent: bool,
+    /// Its highest queue id in the route. The queues above it wait until they are listed again.
+    last_id: u32,
 }
 
 /// Each task that reads has a clone, so the channel of messages ends with the last task.
@@ -105,7 +107,7 @@ impl QueueReader {
     /// address. Ends with its task only.
     pub(super) async fn follow(self, names: Names, topic: String, mut queues: Vec<Queue>) {
         let mut masters = BTreeMap::<String, Arc<Mutex<Master>>>::new();
-        let (mut known, mut reading) = (BTreeSet::new(), JoinSet::new());
+        let (mut known, mut reading, mut was_denied) = (BTreeSet::new(), JoinSet::new(), false);
         // With `--from latest`, a queue that is found later is read from the time at which this command started.
         let (mut begin, later) = match self.from {
             StartAt::Earliest => (StartFrom::First, StartFrom::First),
@@ -114,6 +116,7 @@ impl QueueReader {
         loop {
             for queue in queues.drain(..) {
                 let master = Arc::clone(masters.entry(queue.broker.clone()).or_default());
+                master.lock().last_id = queue.id;
                 if queue.address.is_some() {
                     master.lock().address.clone_from(&queue.address);
                 }
@@ -124,9 +127,12 @@ impl QueueReader {
             begin = later;
             sleep(LOOK_INTERVAL).await;
             // Without an answer, and while the topic has no route, the queues stay as they were.
-            let answer = names.route(&topic, ReadMode::Local).await;
-            if let Some(route) = answer.ok().and_then(|answer| answer.value) {
-                queues = readable(&topic, &route);
+            match names.route(&topic, ReadMode::Local).await.map(|answer| answer.value) {
+                Ok(Some(route)) => (queues, was_denied) = (readable(&topic, &route), false),
+                Err(error) if error.is_denied() && !std::mem::replace(&mut was_denied, true) => {
+                    complain(format!("signpost: new queues and masters are not seen: {error}"));
+                }
+                _ => {}
             }
         }
     }
@@ -136,6 +142,12 @@ impl QueueReader {
         let oldest_ms = if let StartFrom::Time(time) = begin { unix_ms(time) } else { i64::MIN };
         let swap_silent = |is_silent| std::mem::replace(&mut master.lock().is_silent, is_silent);
         while !self.messages.is_closed() {
+            if queue.id > master.lock().last_id {
+                // Its last failure says nothing about the broker.
+                master.lock().is_silent &= !std::mem::take(&mut has_failed);
+                sleep(PAUSE).await;
+                continue;
+            }
             queue.address.clone_from(&master.lock().address);
             let pulled = match offset {
                 Some(offset) => self.pull(&queue, offset, HOLD).await,

@@ -114,7 +114,7 @@ impl ControllerLink {
                     (known, is_refused) = (Some(roles), false);
                 }
                 Err(error) => {
-                    if !is_refused && matches!(error.status(), Some(401 | 403)) {
+                    if !is_refused && error.is_denied() {
                         tracing::warn!(%error, "a replica refuses this member's heartbeats");
                         is_refused = true;
                     }

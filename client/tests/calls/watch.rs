@@ -210,3 +210,12 @@ async fn one_waiting_read_ends_with_the_next_change() {
     assert_eq!(routes["t"].as_ref().map(|route| route.queue_datas.len()), Some(2));
     assert!((change_after..wait).contains(&begun.elapsed()), "{:?}", begun.elapsed());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_row_of_denials_is_warned_of_once() {
+    let (log, _listening) = signpost_testkit::logs::listen();
+    let (fake, _watch) = watching(1, WatchOptions::default()).await;
+    fake.script(0, vec![Scripted::problem(401, ""); 12]);
+    sleep(Duration::from_secs(600)).await;
+    assert_eq!(log.lines("routes are denied").len(), 1);
+}
