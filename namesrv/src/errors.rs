@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use signpost_raft::machine::{Index, NodeId};
 use signpost_remoting::namesrv::HeaderError;
 use signpost_remoting::response;
+use strum::IntoStaticStr;
 use uuid::Uuid;
 
 use crate::access::{AccessConflict, Denial, Identity};
@@ -31,8 +32,9 @@ pub enum Missing {
     Credential(String),
 }
 
-/// Why a replica cannot serve at the moment. Nothing was done.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+/// Why a replica cannot serve at the moment. Nothing was done. A variant's name is the `reason` that HTTP clients see.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error, IntoStaticStr)]
+#[strum(serialize_all = "kebab-case")]
 pub enum Unavailable {
     #[error("no leader is known; retry")]
     NoLeader,
@@ -54,6 +56,7 @@ pub enum Unavailable {
     Contended,
     /// This replica has no data yet, so that it must not say that something does not exist.
     #[error("this replica has not received the cluster's tables yet")]
+    #[strum(serialize = "not-fed")]
     NoData,
     #[error("this replica is stopping; ask another")]
     Stopping,
@@ -67,6 +70,7 @@ pub enum Unavailable {
     Refused(String),
     /// The leader does not count this replica as a member. Unlike after a refusal, the caller may ask another replica.
     #[error("{0}")]
+    #[strum(serialize = "leader-unreachable")]
     NotMember(String),
 }
 
@@ -277,7 +281,7 @@ impl ServiceError {
             Self::TooLarge { .. } => (413, "too-large"),
             Self::Removed { .. } => (421, "removed"),
             Self::Overloaded { .. } => (429, "overloaded"),
-            Self::Unavailable(why) => (503, why.reason()),
+            Self::Unavailable(why) => (503, why.into()),
             Self::Unknown { .. } => (504, "unknown"),
         };
         let code = match self {
@@ -317,25 +321,6 @@ impl ServiceError {
             }
             Self::Overloaded { what } => format!("[OVERLOAD]system busy: too many {what}"),
             other => other.to_string(),
-        }
-    }
-}
-
-impl Unavailable {
-    /// The `reason` of the problem details.
-    pub(crate) fn reason(&self) -> &'static str {
-        match self {
-            Self::NoLeader => "no-leader",
-            Self::NotLeader { .. } => "not-leader",
-            Self::LeaderUnreachable(_) | Self::NotMember(_) => "leader-unreachable",
-            Self::NoQuorum => "no-quorum",
-            Self::Behind { .. } => "behind",
-            Self::ExpiryUndecided => "expiry-undecided",
-            Self::Contended => "contended",
-            Self::NoData => "not-fed",
-            Self::Stopping => "stopping",
-            Self::ClusterVersion { .. } => "cluster-version",
-            Self::Refused(_) => "refused",
         }
     }
 }

@@ -11,6 +11,7 @@ use std::num::NonZeroU64;
 use std::sync::LazyLock;
 use std::time::Duration;
 
+use strum::{Display, EnumString, VariantArray};
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -19,74 +20,53 @@ use crate::machine::NodeId;
 
 const CAN_PLANT: bool = cfg!(all(feature = "planted-bugs", debug_assertions));
 
-/// Declares each bug once, with its name in `SIGNPOST_PLANTED`.
-macro_rules! bugs {
-    ($($(#[$about:meta])+ $bug:ident = $name:literal,)+) => {
-        /// A bug that can be planted.
-        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-        pub enum Bug {
-            $($(#[$about])+ $bug,)+
-        }
-
-        impl Bug {
-            /// All bugs.
-            pub const ALL: [Bug; [$($name),+].len()] = [$(Bug::$bug),+];
-
-            /// The name of the bug in `SIGNPOST_PLANTED`.
-            #[must_use]
-            pub const fn name(self) -> &'static str {
-                match self {
-                    $(Bug::$bug => $name,)+
-                }
-            }
-        }
-    };
-}
-
-bugs! {
+/// A bug that can be planted. `SIGNPOST_PLANTED` names it in kebab case, such as `vote-not-synced`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Display, EnumString, VariantArray)]
+#[strum(serialize_all = "kebab-case")]
+pub enum Bug {
     /// A log entry counts as durable before the disk has synced it.
-    AcknowledgeBeforeSync = "acknowledge-before-sync",
+    AcknowledgeBeforeSync,
     /// A vote counts as durable before the disk has synced it.
-    VoteNotSynced = "vote-not-synced",
+    VoteNotSynced,
     /// The disk of a real replica leaves the synchronisation to sled.
-    FdatasyncLeftOut = "fdatasync-left-out",
+    FdatasyncLeftOut,
     /// An expiry removes whatever registration is there, not only the one that has expired.
-    ExpiryIgnoresEpoch = "expiry-ignores-epoch",
+    ExpiryIgnoresEpoch,
     /// A new leader uses the deadlines of the leases that it remembers, instead of granting a full ttl.
-    NoFullTtlInNewTerm = "no-full-ttl-in-new-term",
+    NoFullTtlInNewTerm,
     /// A heartbeat is judged by the tables as they were when it arrived. They may lack an expiry that a new leader
     /// has inherited.
-    InheritedExpiryOvertakes = "inherited-expiry-overtakes",
+    InheritedExpiryOvertakes,
     /// A registration of an earlier process is taken for a newer one.
-    LatePutWins = "late-put-wins",
+    LatePutWins,
     /// A leader that was cut off uses the deadlines of the leases that it remembers.
-    NoFullTtlAfterCutOff = "no-full-ttl-after-cut-off",
+    NoFullTtlAfterCutOff,
     /// A replica that believes that it leads acknowledges heartbeats without asking a quorum.
-    DeposedLeaderAcknowledges = "deposed-leader-acknowledges",
+    DeposedLeaderAcknowledges,
     /// A heartbeat is acknowledged while an expiry of its lease is being decided.
-    AcknowledgedWhileExpiring = "acknowledged-while-expiring",
+    AcknowledgedWhileExpiring,
     /// A follower reads its tables as soon as the leader has named the read index.
-    ReadWithoutWaiting = "read-without-waiting",
+    ReadWithoutWaiting,
     /// A replica that believes that it leads confirms reads without asking a quorum.
-    ReadIndexWithoutQuorum = "read-index-without-quorum",
+    ReadIndexWithoutQuorum,
     /// A replica whose disk was wiped is taken for the replica that it was.
-    WipedReplicaVotes = "wiped-replica-votes",
+    WipedReplicaVotes,
     /// An unregister removes whatever registration is there, whoever sent it.
-    LateUnregisterRemoves = "late-unregister-removes",
+    LateUnregisterRemoves,
     /// A difference is applied to other content than the content that it was computed from.
-    MovedBaseIgnored = "moved-base-ignored",
+    MovedBaseIgnored,
     /// A broker that closed its connection to one replica is removed, whatever the other replicas say.
-    OneClosedConnectionExpires = "one-closed-connection-expires",
+    OneClosedConnectionExpires,
     /// Tables that are restored from a snapshot lack the epochs.
-    SnapshotDropsEpoch = "snapshot-drops-epoch",
+    SnapshotDropsEpoch,
     /// Tables that were installed from a snapshot are served under the index that was applied before.
-    SnapshotIndexTooOld = "snapshot-index-too-old",
+    SnapshotIndexTooOld,
     /// A replica that has just started does not wait for the index that a read asks for.
-    MinIndexIgnoredAfterStart = "min-index-ignored-after-start",
+    MinIndexIgnoredAfterStart,
     /// The digest depends on the order of a hash map.
-    HashOrderInDigest = "hash-order-in-digest",
+    HashOrderInDigest,
     /// A member of a broker group becomes its master although it is not in sync.
-    ElectsOutOfSync = "elects-out-of-sync",
+    ElectsOutOfSync,
 }
 
 /// Whether this bug is planted.
@@ -136,7 +116,7 @@ static CHOSEN: LazyLock<Chosen> = LazyLock::new(|| {
     let list = std::env::var("SIGNPOST_PLANTED").unwrap_or_default();
     for name in list.split(',').map(str::trim).filter(|name| !name.is_empty()) {
         let hold_up = name.strip_prefix("slow-apply=").and_then(|ms| ms.parse::<NonZeroU64>().ok());
-        match (Bug::ALL.into_iter().find(|bug| bug.name() == name), hold_up) {
+        match (name.parse().ok(), hold_up) {
             (Some(bug), _) => chosen.bugs.push(bug),
             (None, Some(ms)) => chosen.apply_hold_up = Some(Duration::from_millis(ms.get())),
             (None, None) => panic!("SIGNPOST_PLANTED: there is no bug {name:?}"),

@@ -5,6 +5,7 @@ use std::time::Instant;
 
 use futures_util::{StreamExt as _, stream};
 use signpost_raft::planted::Bug;
+use strum::VariantArray;
 
 use crate::programs::{Programs, TestRun};
 
@@ -100,7 +101,7 @@ const fn by(bug: Bug) -> Option<Test> {
 #[tokio::test]
 async fn each_planted_bug_makes_a_test_fail_that_passes_without_it() {
     let begun = Instant::now();
-    let planted = || Bug::ALL.into_iter().filter_map(|bug| Some((by(bug)?, Some(bug))));
+    let planted = || Bug::VARIANTS.iter().filter_map(|&bug| Some((by(bug)?, Some(bug))));
     let without: BTreeMap<_, _> = planted().map(|(test, _)| (test.name, (test, None))).collect();
     let targets = planted().map(|(test, _)| test.of).chain(["planted", "simulation"]);
     let programs = &Programs::build(&targets.collect());
@@ -108,7 +109,7 @@ async fn each_planted_bug_makes_a_test_fail_that_passes_without_it() {
     let (mut rows, mut wrong) = (BTreeMap::new(), Vec::new());
     // The simulation goes through its own list, and tells of each which seed found it.
     let TestRun { said, tail, .. } = programs.run("simulation", &["planted"], None).await;
-    for name in Bug::ALL.into_iter().filter(|bug| by(*bug).is_none()).map(Bug::name) {
+    for name in Bug::VARIANTS.iter().filter(|bug| by(**bug).is_none()).map(Bug::to_string) {
         let told = format!("{name} found by seed ");
         match said.lines().find_map(|line| line.strip_prefix(&told)?.split_once(" says ")) {
             Some((found, _)) => drop(rows.insert(name, format!("simulation: seed {found} |"))),
@@ -119,17 +120,17 @@ async fn each_planted_bug_makes_a_test_fail_that_passes_without_it() {
     let runs = runs.map(|(test, bug)| async move { (bug, run(programs, test, bug).await) });
     for (bug, ended) in runs.buffer_unordered(AT_ONCE).collect::<Vec<_>>().await {
         match ended {
-            Ok(row) => rows.extend(bug.map(|bug| (bug.name(), row))),
+            Ok(row) => rows.extend(bug.map(|bug| (bug.to_string(), row))),
             Err(why) => wrong.push(why),
         }
     }
     eprintln!("| bug | caught by | after |\n| --- | --- | --- |");
-    for (name, row) in Bug::ALL.iter().filter_map(|bug| rows.get_key_value(bug.name())) {
+    for (name, row) in Bug::VARIANTS.iter().filter_map(|bug| rows.get_key_value(&bug.to_string())) {
         eprintln!("| `{name}` | {row} |");
     }
-    eprintln!("{} of {} bugs caught in {:.0?}", rows.len(), Bug::ALL.len(), begun.elapsed());
+    eprintln!("{} of {} bugs caught in {:.0?}", rows.len(), Bug::VARIANTS.len(), begun.elapsed());
     assert!(wrong.is_empty(), "{}", wrong.join("\n\n"));
-    assert_eq!(rows.len(), Bug::ALL.len(), "every bug has its row");
+    assert_eq!(rows.len(), Bug::VARIANTS.len(), "every bug has its row");
 }
 
 /// Runs a test, which must fail with a bug and pass without one. Returns its cells of the table.

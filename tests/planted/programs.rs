@@ -70,7 +70,7 @@ impl Programs {
         let (mut command, begun) = (Command::new(path), Instant::now());
         // Whatever is asked for by name runs, also what takes long.
         command.args(arguments).current_dir(package).env("SIGNPOST_LONG_TESTS", "1");
-        command.env_remove(PLANTED).envs(bug.map(|bug| (PLANTED, bug.name())));
+        command.env_remove(PLANTED).envs(bug.map(|bug| (PLANTED, bug.to_string())));
         let mut process = Process::start(target, command, log.path()).expect("it starts");
         let passed = timeout(PATIENCE, process.wait()).await.is_ok_and(|status| status.success());
         TestRun { passed, said: process.log(), tail: process.log_tail(), took: begun.elapsed() }

@@ -201,14 +201,14 @@ fn planted() -> Result<(), String> {
         let counts = |found: &&Violation| checkers.contains(&found.check.as_str());
         let by_checker = |report: &Report| report.violations.iter().find(counts).cloned();
         // With access control other seeds would find it, and perhaps later.
-        let environment = [("SIGNPOST_PLANTED", bug.name()), (access::CHOICE, "open")];
+        let environment = [("SIGNPOST_PLANTED", &*bug.to_string()), (access::CHOICE, "open")];
         let reports =
             each_in_its_process(1..201, &environment, |report| by_checker(report).is_none());
         let found = reports.iter().find_map(|report| Some((report.seed, by_checker(report)?)));
         let Some((seed, Violation { check, text, .. })) = found else {
-            return Err(format!("{} was not found in {} seeds", bug.name(), reports.len()));
+            return Err(format!("{bug} was not found in {} seeds", reports.len()));
         };
-        println!("{} found by seed {seed}: {check} says {text}", bug.name());
+        println!("{bug} found by seed {seed}: {check} says {text}");
     }
     Ok(())
 }

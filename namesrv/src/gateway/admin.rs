@@ -22,8 +22,7 @@ use super::writing::{RETRY_INTERVAL, until_led};
 use super::{Handled, Shared, done};
 use crate::errors::{Missing, ServiceError, check_length};
 use crate::routes::command::QueueConfig;
-use crate::topics::UNDELETED;
-use crate::topics::routed_brokers;
+use crate::topics::{UNDELETED, routed_brokers};
 
 /// The longest topic name in bytes, as in the HTTP API.
 const TOPIC_BYTES_MAX: usize = 255;

@@ -20,7 +20,7 @@ bodies! {
         /// Queues of the topic, one entry for each broker.
         queue_datas: Vec<QueueData> = "queueDatas", list(BROKERS_MAX, object);
         /// 5.x, static topics: the queues that each broker owns. It is left out if it is empty.
-        #[serde(skip_serializing_if = "Table::is_empty")]
+        #[serde(skip_serializing_if = "litemap::LiteMap::is_empty")]
         topic_queue_mapping_by_broker: Table<String, TopicQueueMappingInfo> =
             "topicQueueMappingByBroker", table(BROKERS_MAX, object);
     }

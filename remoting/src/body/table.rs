@@ -5,13 +5,17 @@ use std::cmp::Reverse;
 use std::fmt;
 use std::ops::Index;
 
+use derive_more::{Deref, DerefMut, IntoIterator};
+use litemap::LiteMap;
 use serde::ser::{Serialize, Serializer};
 use smart_default::SmartDefault;
 
 /// A sorted map for tables that are read once. Its entries are in one list without gaps, while a `BTreeMap` may
 /// take twice their size, and space for eleven entries if there is one. Inserting an entry takes linear time.
-#[derive(Clone, SmartDefault, PartialEq, Eq, derive_more::IntoIterator)]
-pub struct Table<K, V>(Vec<(K, V)>);
+///
+/// A bare [`LiteMap`] would not do: it needs a buffer to sort, and writes an empty table as `[]`.
+#[derive(Clone, SmartDefault, PartialEq, Eq, Deref, DerefMut, IntoIterator)]
+pub struct Table<K, V>(LiteMap<K, V>);
 
 impl<K: Ord, V> Table<K, V> {
     /// Bytes of each entry while [`Table::of_listed`] runs.
@@ -27,85 +31,7 @@ impl<K: Ord, V> Table<K, V> {
             sort(&mut entries);
             entries.dedup_by(|(key, _), (kept, _)| key == kept);
         }
-        Self(entries)
-    }
-
-    /// The value with this key.
-    pub fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&V>
-    where
-        K: Borrow<Q>,
-    {
-        self.find(key).ok().map(|at| &self.0[at].1)
-    }
-
-    /// The value with this key, which can be changed.
-    pub fn get_mut<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<&mut V>
-    where
-        K: Borrow<Q>,
-    {
-        self.find(key).ok().map(|at| &mut self.0[at].1)
-    }
-
-    /// Sets a value and returns the former one.
-    pub fn insert(&mut self, key: K, value: V) -> Option<V> {
-        match self.find(&key) {
-            Ok(at) => Some(std::mem::replace(&mut self.0[at].1, value)),
-            Err(at) => {
-                self.0.insert(at, (key, value));
-                None
-            }
-        }
-    }
-
-    fn find<Q: Ord + ?Sized>(&self, key: &Q) -> Result<usize, usize>
-    where
-        K: Borrow<Q>,
-    {
-        self.0.binary_search_by(|(one, _)| one.borrow().cmp(key))
-    }
-}
-
-impl<K, V> Table<K, V> {
-    /// The number of entries.
-    #[must_use]
-    pub fn len(&self) -> usize {
-        self.0.len()
-    }
-
-    /// Whether the table is empty.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
-    /// The entries, sorted by key.
-    pub fn iter(&self) -> impl ExactSizeIterator<Item = (&K, &V)> {
-        self.0.iter().map(|(key, value)| (key, value))
-    }
-
-    /// The keys, sorted.
-    pub fn keys(&self) -> impl ExactSizeIterator<Item = &K> {
-        self.0.iter().map(|(key, _)| key)
-    }
-
-    /// The values, sorted by key.
-    pub fn values(&self) -> impl ExactSizeIterator<Item = &V> {
-        self.0.iter().map(|(_, value)| value)
-    }
-
-    /// The values, which can be changed.
-    pub fn values_mut(&mut self) -> impl ExactSizeIterator<Item = &mut V> {
-        self.0.iter_mut().map(|(_, value)| value)
-    }
-
-    /// Removes all entries for which `keep` returns false.
-    pub fn retain(&mut self, mut keep: impl FnMut(&K, &V) -> bool) {
-        self.0.retain(|(key, value)| keep(key, value));
-    }
-
-    /// Removes all entries.
-    pub fn clear(&mut self) {
-        self.0.clear();
+        Self(LiteMap::from_sorted_store_unchecked(entries))
     }
 }
 
@@ -176,11 +102,6 @@ mod tests {
             prop_assert!(table.iter().eq(map.iter()));
             prop_assert_eq!(table.get(&at), map.get(&at));
             prop_assert_eq!(table.insert(at, more), map.insert(at, more));
-            *table.get_mut(&at).unwrap() ^= 1;
-            *map.get_mut(&at).unwrap() ^= 1;
-            table.retain(|key, _| key % 3 != 0);
-            map.retain(|key, _| key % 3 != 0);
-            prop_assert!(table.keys().eq(map.keys()) && table.values().eq(map.values()));
             prop_assert_eq!(serde_json::to_string(&table).unwrap(), serde_json::to_string(&map).unwrap());
             prop_assert!(table.into_iter().eq(map));
         }

@@ -72,7 +72,7 @@ fn sent_by(version: i32, body: &RegisterBody, compressed: bool) -> RegisterBody 
         sent.filter_servers = None;
     }
     if compressed {
-        sent.topics.values_mut().for_each(|topic| (topic.topic_sys_flag, topic.order) = (0, false));
+        sent.topics.iter_mut().for_each(|(_, one)| (one.topic_sys_flag, one.order) = (0, false));
     }
     sent
 }
