@@ -19,55 +19,42 @@ const TOGETHER_BYTES_MAX: usize = 256 << 10;
 /// Before a queue that takes nothing at the moment is tried again.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Sends the messages of one order key.
-pub(super) struct OrderedSender {
-    producer: Producer,
-    config: ProducerConfig,
-    /// Where the first ones went. The key may stand for another queue when the route changes.
-    queue: Option<MessageQueue>,
+/// Sends one request, and again while it surely has not been stored and time is left. Without a `queue`, the order key
+/// chooses one.
+pub(super) async fn send(
+    producer: &Producer,
+    config: &ProducerConfig,
+    messages: &[Message],
+    queue: Option<&MessageQueue>,
+) -> Result<Vec<Sent>, SendError> {
+    let deadline = Instant::now() + config.send_timeout;
+    loop {
+        let outcome = match (messages, queue) {
+            ([message], None) => producer.send(message).await.map(|one| vec![one]),
+            ([message], Some(queue)) => producer.send_to(message, queue).await.map(|one| vec![one]),
+            (_, None) => producer.send_batch(messages).await,
+            (_, Some(queue)) => producer.send_batch_to(messages, queue).await,
+        };
+        match outcome {
+            Err(error) if is_transient(&error, config) && Instant::now() + PAUSE < deadline => {}
+            ended => return ended,
+        }
+        sleep(PAUSE).await;
+    }
 }
 
-impl OrderedSender {
-    pub(super) fn new(producer: Producer, config: ProducerConfig) -> Self {
-        Self { producer, config, queue: None }
-    }
-
-    /// Sends one request, and again while it surely has not been stored and time is left.
-    pub(super) async fn send(&mut self, messages: &[Message]) -> Result<Vec<Sent>, SendError> {
-        let deadline = Instant::now() + self.config.send_timeout;
-        let sent = loop {
-            match self.send_once(messages).await {
-                Err(error) if self.is_transient(&error) && Instant::now() + PAUSE < deadline => {}
-                ended => break ended?,
-            }
-            sleep(PAUSE).await;
-        };
-        self.queue = sent.first().map(|first| first.queue.clone()).or(self.queue.take());
-        Ok(sent)
-    }
-
-    async fn send_once(&self, messages: &[Message]) -> Result<Vec<Sent>, SendError> {
-        match (messages, &self.queue) {
-            ([message], None) => Ok(vec![self.producer.send(message).await?]),
-            ([message], Some(queue)) => Ok(vec![self.producer.send_to(message, queue).await?]),
-            (_, None) => self.producer.send_batch(messages).await,
-            (_, Some(queue)) => self.producer.send_batch_to(messages, queue).await,
+/// Whether the message is surely not stored, for a transient reason such as a broker that is being restarted.
+fn is_transient(error: &SendError, config: &ProducerConfig) -> bool {
+    error.is_definite()
+        && match error.cause() {
+            Cause::Broker { code, .. } => config.retry_codes.contains(code),
+            Cause::Transport { .. }
+            | Cause::NoRoute { .. }
+            | Cause::RouteUnknown { .. }
+            | Cause::NotSelected { .. }
+            | Cause::QueueGone(_) => true,
+            _ => false,
         }
-    }
-
-    /// Whether the message is surely not stored, for a transient reason such as a broker that is being restarted.
-    fn is_transient(&self, error: &SendError) -> bool {
-        error.is_definite()
-            && match error.cause() {
-                Cause::Broker { code, .. } => self.config.retry_codes.contains(code),
-                Cause::Transport { .. }
-                | Cause::NoRoute { .. }
-                | Cause::RouteUnknown { .. }
-                | Cause::NotSelected { .. }
-                | Cause::QueueGone(_) => true,
-                _ => false,
-            }
-    }
 }
 
 /// Splits messages into requests. A message that is compressed or delayed goes alone, because a batch can be neither.

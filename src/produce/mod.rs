@@ -29,7 +29,7 @@ use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use self::in_order::{OrderedSender, TOGETHER_MAX, together};
+use self::in_order::{TOGETHER_MAX, together};
 use self::source::MessageSource;
 use self::tally::Tally;
 use crate::cli::broker_access::BrokerAccess;
@@ -326,7 +326,8 @@ async fn work(job: Arc<Job>) -> io::Result<()> {
 
 async fn work_in_order(job: Arc<Job>, config: ProducerConfig) -> io::Result<()> {
     let compressed_from = config.compression.map_or(usize::MAX, |how| how.from_bytes);
-    let mut sender = OrderedSender::new(job.producer.clone(), config);
+    // All messages go where the first ones went. The key may stand for another queue when the route changes.
+    let mut queue = None;
     while let Some(messages) = job.next().await? {
         let requests = match job.options.batch {
             Some(_) => vec![&*messages],
@@ -334,10 +335,13 @@ async fn work_in_order(job: Arc<Job>, config: ProducerConfig) -> io::Result<()> 
         };
         for request in requests {
             let begun = Instant::now();
-            let ended = sender.send(request).await;
+            let ended = in_order::send(&job.producer, &config, request, queue.as_ref()).await;
             job.progress.inc(request.len() as u64);
             match ended {
-                Ok(sent) => job.tally.lock().sent(&sent, begun.elapsed()),
+                Ok(sent) => {
+                    queue = sent.first().map(|first| first.queue.clone()).or(queue);
+                    job.tally.lock().sent(&sent, begun.elapsed());
+                }
                 Err(error) => {
                     let mut tally = job.tally.lock();
                     tally.failed(&error, request.len() as u64);
