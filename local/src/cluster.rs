@@ -277,16 +277,16 @@ impl LocalCluster {
         }
     }
 
-    /// Waits until a broker is registered. Fails when it ends, or time is up.
-    pub async fn until_registered(&self, name: &str, within: Duration) -> Result<(), Error> {
-        let (begun, client) = (Instant::now(), self.client(Options::default())?);
+    /// Waits until a broker is registered. Fails when it ends, or after [`START_TIMEOUT`].
+    pub async fn until_registered(&self, name: &str) -> Result<(), Error> {
+        let (deadline, client) = (Instant::now() + START_TIMEOUT, self.client(Options::default())?);
         loop {
             let listed = client.brokers(ReadMode::Linearizable).await;
             if listed.is_ok_and(|listed| listed.value.brokers.iter().any(|b| b.name == name)) {
                 return Ok(());
             }
             let missing = format!("{name} is not registered");
-            self.keep_waiting(name.into(), begun + within, &missing).await?;
+            self.keep_waiting(name.into(), deadline, &missing).await?;
         }
     }
 

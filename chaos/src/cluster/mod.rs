@@ -151,7 +151,7 @@ impl Cluster {
             operator.wait_for_all_replicas(START_TIMEOUT).await.map_err(failed)?;
         }
         for name in self.brokers.keys() {
-            self.local.until_registered(name, START_TIMEOUT).await?;
+            self.local.until_registered(name).await?;
         }
         Ok(())
     }
