@@ -62,7 +62,7 @@ async fn main() {
     // The JVMs of tests go without the optimising compiler. This variable wins over the command line.
     command.env("_JAVA_OPTIONS", "-XX:TieredStopAtLevel=4 -Xms512m");
     command.arg(cluster.namesrv_addr());
-    let mut stock = Program::start("stock consumer", command, &home.join("drain.log")).await;
+    let mut stock = Program::start(command, &home.join("drain.log")).await;
     report::title(&format!("{count} messages of {} bytes in 8 queues", BODY.len()));
     let lanes = ["Rust, a CPU second", "Java, a CPU second", "Rust, a second", "Java, a second"];
     let mut rounds = Rounds::new(&lanes);

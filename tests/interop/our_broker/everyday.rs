@@ -34,8 +34,7 @@ async fn everything(cluster: &Cluster, version: Version, prefix: &str) {
     let memory = Memory { heap_mib: 256, direct_mib: 256 };
     let mut command = java(version, &home, memory, "signpost.stock.Everyday").await;
     command.args([&*cluster.namesrv_addr(), prefix]);
-    let title = format!("stock clients {version}");
-    let mut program = Program::start(&title, command, &home.join("everyday.log")).await;
+    let mut program = Program::start(command, &home.join("everyday.log")).await;
 
     let mut works = vec![
         ("lite-pull", "12 polled"),

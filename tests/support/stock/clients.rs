@@ -115,7 +115,7 @@ impl Clients {
     pub(crate) async fn start(version: Version, name_servers: &str, home: &Path) -> Self {
         let mut command = java(version, home, MEMORY, "signpost.stock.Exchange").await;
         command.arg(name_servers);
-        Self::launch(version, command, home).await
+        Self::launch(command, home).await
     }
 
     /// A producer and a consumer of one topic.
@@ -131,12 +131,11 @@ impl Clients {
         if let Some(key) = key {
             command.env("ACCESS_KEY", &key.access_key).env("SECRET_KEY", key.secret_key.reveal());
         }
-        Self::launch(version, command, home).await
+        Self::launch(command, home).await
     }
 
-    async fn launch(version: Version, command: Command, home: &Path) -> Self {
-        let title = format!("stock clients {version}");
-        let program = Program::start(&title, command, &home.join("clients.log")).await;
+    async fn launch(command: Command, home: &Path) -> Self {
+        let program = Program::start(command, &home.join("clients.log")).await;
         let Program { stdin, mut stdout, log, child } = program;
         let (telling, heard) = watch::channel(Heard::default());
         tokio::spawn(async move {

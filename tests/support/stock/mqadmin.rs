@@ -41,8 +41,7 @@ impl Mqadmin {
         let memory = Memory { heap_mib: 128, direct_mib: 64 };
         let mut command = java(version, home, memory, "signpost.stock.Admin").await;
         add_options(&mut command, java_options);
-        let name = format!("stock mqadmin {version}");
-        let program = Program::start(&name, command, &home.join("mqadmin.log")).await;
+        let program = Program::start(command, &home.join("mqadmin.log")).await;
         Self { program, name_servers: cluster.namesrv_addr() }
     }
 

@@ -21,7 +21,7 @@ pub(crate) struct Program {
 
 impl Program {
     /// Starts it, its stderr in the file `log`, and waits for its first line.
-    pub(crate) async fn start(name: &str, command: Command, log: &Path) -> Self {
+    pub(crate) async fn start(command: Command, log: &Path) -> Self {
         let errors = File::create(log).expect("a log file");
         let mut child = tokio::process::Command::from(command)
             .stdin(Stdio::piped())
@@ -29,12 +29,12 @@ impl Program {
             .stderr(errors)
             .kill_on_drop(true)
             .spawn()
-            .unwrap_or_else(|error| panic!("{name}: {error}"));
+            .expect("java starts");
         let stdin = child.stdin.take().expect("it is piped");
         let stdout = BufReader::new(child.stdout.take().expect("it is piped")).lines();
         let mut program = Self { stdin, stdout, log: log.to_owned(), child };
         let first = program.answer(Duration::from_secs(60)).await;
-        assert_eq!(first["ready"], true, "{name}: {first}");
+        assert_eq!(first["ready"], true, "{}: {first}", log.display());
         program
     }
 
