@@ -54,7 +54,7 @@ async fn a_stock_pair_changes_its_master_and_a_kill_loses_nothing() {
     let (name_servers, home) = (cluster.namesrv_addr(), cluster.directory("app"));
     let options = PairOptions::new(&name_servers, TOPIC, "app");
     let mut clients = Clients::start_pair(Version::Five, options, &home).await;
-    clients.begin(&["load", "50", &SENDERS.to_string()]).await;
+    clients.start_load(50, SENDERS).await;
     flowing(&clients).await;
 
     let mut causes = vec!["gone", "operator"];

@@ -23,7 +23,7 @@ const KILL_INTERVAL: Duration = Duration::from_secs(10);
 const QUORUM_LOST: Duration = Duration::from_secs(8);
 /// Messages a second, of each producer.
 const RATE: usize = 100;
-const SENDERS: &str = "4";
+const SENDERS: usize = 4;
 
 #[tokio::test]
 async fn no_send_fails_and_no_live_broker_leaves() {
@@ -58,7 +58,7 @@ async fn no_send_fails_and_no_live_broker_leaves() {
 
     let watch = Watch::start(&servers, TOPIC, &all);
     for clients in [&mut new, &mut old] {
-        clients.begin(&["load", &RATE.to_string(), SENDERS]).await;
+        clients.start_load(RATE, SENDERS).await;
     }
     // A client that has no route yet tries one name server only: its own rule, which would let its
     // first send fail with any name server that dies at that moment.

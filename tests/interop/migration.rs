@@ -180,7 +180,7 @@ impl Applications {
         };
         let mut started: [Clients; 2] = tokio::join!(start(VERSIONS[0]), start(VERSIONS[1])).into();
         for clients in &mut started {
-            clients.begin(&["load", &RATE.to_string(), "2"]).await;
+            clients.start_load(RATE, 2).await;
         }
         let before = std::mem::replace(&mut self.running, started.into());
         for (mut clients, former) in before.into_iter().zip(&mut self.former) {

@@ -46,7 +46,7 @@ async fn brokers_register_under_their_own_names_and_no_other() {
     // A client that has no route yet tries one name server only, so none may die before their first sends.
     let mut traffic = sending(&cluster, ["new", "old"], None).await;
     for clients in &mut traffic {
-        clients.begin(&["load", "20", "1"]).await;
+        clients.start_load(20, 1).await;
     }
 
     cluster.access("mode observe").await.ok();

@@ -150,14 +150,14 @@ impl Clients {
         Self { stdin, heard, orders: 0, _child: child }
     }
 
-    /// Gives an order that has no end.
-    pub(crate) async fn begin(&mut self, words: &[&str]) {
-        tell(&mut self.stdin, &words.join("\t")).await;
+    /// Makes a pair send `rate` messages a second from this many threads, until the order `halt`.
+    pub(crate) async fn start_load(&mut self, rate: usize, senders: usize) {
+        tell(&mut self.stdin, &format!("load\t{rate}\t{senders}")).await;
     }
 
     /// Gives an order and waits until it is carried out.
     pub(crate) async fn order(&mut self, words: &[&str]) {
-        self.begin(words).await;
+        tell(&mut self.stdin, &words.join("\t")).await;
         self.orders += 1;
         until(&format!("stock clients carry out {words:?}"), || async {
             let heard = self.heard.borrow();
