@@ -15,6 +15,7 @@ use signpost_remoting::{RemotingCommand, request, response};
 use signpost_testkit::requests::command;
 
 use super::clients::{Caller, Outcome};
+use super::plan::BROKERS;
 use super::share::{Queues, Wish};
 use crate::support::calls::update_topic;
 
@@ -32,7 +33,7 @@ impl Operator {
 #[derive(Debug, Clone)]
 pub(crate) enum Change {
     /// Created or changed on these brokers.
-    Put { brokers: Vec<String>, wish: Wish },
+    Put { brokers: Vec<&'static str>, wish: Wish },
     /// Deleted everywhere.
     Delete,
     /// The same for a topic that may have no route by then.
@@ -40,17 +41,17 @@ pub(crate) enum Change {
 }
 
 /// What became of it on each broker.
-pub(crate) type Told = BTreeMap<String, Outcome>;
+pub(crate) type Told = BTreeMap<&'static str, Outcome>;
 
 /// Brokers that do not have a change yet, and why.
 type Missing = BTreeMap<String, String>;
 
 impl Caller<'_> {
-    /// Makes the change. `all`: the names of all brokers.
-    pub(crate) async fn change(self, by: Operator, change: &Change, all: &[String]) -> Told {
+    /// Makes the change, and returns its outcome on each broker.
+    pub(crate) async fn change(self, by: Operator, change: &Change) -> Told {
         let concerned = match change {
-            Change::Put { brokers, .. } => brokers,
-            Change::Delete | Change::DeleteUnrouted => all,
+            Change::Put { brokers, .. } => &brokers[..],
+            Change::Delete | Change::DeleteUnrouted => &BROKERS[..],
         };
         let (outcome, missing) = match by {
             Operator::Http => self.over_http(change).await,
@@ -60,11 +61,11 @@ impl Caller<'_> {
                 Err(why) => (Outcome::Failed(why), Missing::new()),
             },
         };
-        let of = |broker: &String| {
+        let of = |broker: &'static str| {
             let later = missing.get(broker).map(|why| Outcome::Later(why.clone()));
-            (broker.clone(), later.unwrap_or_else(|| outcome.clone()))
+            (broker, later.unwrap_or_else(|| outcome.clone()))
         };
-        concerned.iter().map(of).collect()
+        concerned.iter().copied().map(of).collect()
     }
 
     /// At one of the replicas that are up.
@@ -79,7 +80,7 @@ impl Caller<'_> {
                     perm: *perm,
                     ..TopicSettings::default()
                 };
-                let brokers = brokers.iter().map(|broker| (broker.clone(), settings));
+                let brokers = brokers.iter().map(|broker| ((*broker).to_owned(), settings));
                 client.change_topic(self.topic, brokers.collect()).await
             }
             Change::Delete | Change::DeleteUnrouted => client.remove_topic(self.topic).await,
@@ -121,7 +122,7 @@ impl Caller<'_> {
 
     /// `updateTopic -t TOPIC -b ADDRESS -r N -w N -p PERM` for each of these brokers, or `deleteTopic -t TOPIC -c CLUSTER`,
     /// with all replicas as the name servers. An error means that it has not begun.
-    async fn like_mqadmin(self, change: &Change, brokers: &[String]) -> Result<Told, String> {
+    async fn like_mqadmin(self, change: &Change, brokers: &[&'static str]) -> Result<Told, String> {
         let addresses = self.masters().await?;
         let deletion = |code| command(code, &[("topic", self.topic)]);
         let (asked, name_servers) = match change {
@@ -129,18 +130,18 @@ impl Caller<'_> {
                 let Queues { read, write, perm } = wish.on(None);
                 (update_topic(self.topic, read, write, perm), Vec::new())
             }
-            _ if brokers.iter().all(|broker| addresses.contains_key(broker)) => {
+            _ if brokers.iter().all(|broker| addresses.contains_key(*broker)) => {
                 (deletion(request::DELETE_TOPIC_IN_BROKER), self.cluster.name_servers())
             }
             _ => return Err("a broker is away, and would not be told".to_owned()),
         };
         let mut told = Told::new();
-        for broker in brokers {
+        for &broker in brokers {
             let outcome = match addresses.get(broker) {
                 Some(address) => self.call(address, asked.clone()).await,
                 None => Outcome::Failed("the name servers do not know it".to_owned()),
             };
-            told.insert(broker.clone(), outcome);
+            told.insert(broker, outcome);
             if !told[broker].is_done() {
                 return Ok(told);
             }

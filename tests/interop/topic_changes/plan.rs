@@ -10,6 +10,7 @@ use super::share::Wish;
 /// The topics that all steps are about. Few, so that each name has many lives.
 pub(crate) const TOPICS: [&str; 7] =
     ["orders", "payments", "refunds", "%odd|name-1_", "t", "archive", "mails"];
+pub(crate) const BROKERS: [&str; 3] = ["broker-a", "broker-b", "broker-c"];
 
 #[derive(Debug, Clone)]
 pub(crate) enum Step {
@@ -26,18 +27,18 @@ pub(crate) enum Step {
 }
 
 /// Step number `number`. In calm times nothing is broken.
-pub(crate) fn step(seed: u64, number: u64, is_calm: bool, brokers: &[String]) -> Step {
+pub(crate) fn step(seed: u64, number: u64, is_calm: bool) -> Step {
     let mut chance = Random::fork(seed, number);
     let topic = *chance.pick(&TOPICS);
     let by = *chance.pick(&Operator::ALL);
-    let (broker, turn) = (chance.below(brokers.len()), chance.below(1000) as u32);
+    let (broker, turn) = (chance.below(BROKERS.len()), chance.below(1000) as u32);
     let change = |change, turn| Step::Change { topic, by, change, turn };
     match chance.below(100) {
         0..40 => Step::Send { topic, count: chance.below(8) + 1, turn },
         40..46 => Step::SendByOldRoute { topic, broker },
-        46..68 => change(put(&mut chance, by, brokers), None),
+        46..68 => change(put(&mut chance, by), None),
         68..78 => change(Change::Delete, None),
-        78..82 => change(put(&mut chance, by, brokers), Some(turn)),
+        78..82 => change(put(&mut chance, by), Some(turn)),
         82..86 => change(Change::Delete, Some(turn)),
         _ if is_calm => Step::Send { topic, count: 1, turn },
         86..97 => Step::Broker { broker, trouble: *chance.pick(&Trouble::ALL) },
@@ -45,8 +46,8 @@ pub(crate) fn step(seed: u64, number: u64, is_calm: bool, brokers: &[String]) ->
     }
 }
 
-fn put(chance: &mut Random, by: Operator, brokers: &[String]) -> Change {
-    let mut brokers = brokers.to_vec();
+fn put(chance: &mut Random, by: Operator) -> Change {
+    let mut brokers = BROKERS.to_vec();
     chance.shuffle(&mut brokers);
     brokers.truncate(chance.below(brokers.len()) + 1);
     let (write, perm) = (chance.below(8) + 1, *chance.pick(&[6, 6, 6, 4, 2]));

@@ -14,7 +14,7 @@ use super::brokers::{TestBroker, Trouble};
 use super::clients::{Caller, MADE, Outcome, look};
 use super::model::{Fault, Model, Place, View};
 use super::operators::{Change, Operator, Told};
-use super::plan::{self, Step};
+use super::plan::{self, BROKERS, Step};
 use super::share::{Event, Queues};
 use super::tally::Tally;
 use crate::support::calls::client;
@@ -70,7 +70,7 @@ impl Run {
     pub(crate) async fn start(seed: u64) -> Self {
         let mut cluster = Cluster::start(Settings::ttl(LEASE)).await;
         let mut brokers = Vec::new();
-        for (name, makes_topics) in [("broker-a", false), ("broker-b", false), ("broker-c", true)] {
+        for (name, makes_topics) in BROKERS.into_iter().zip([false, false, true]) {
             brokers.push(TestBroker::start(&mut cluster, name, makes_topics).await);
         }
         Self {
@@ -92,11 +92,9 @@ impl Run {
 
     pub(crate) async fn steps(&mut self, count: u64) {
         self.quiet_moment().await;
-        let names: Vec<String> = self.brokers.iter().map(|broker| broker.name.clone()).collect();
         for number in 0..count {
             let is_calm = number % ROUND < CALM;
-            let step = plan::step(self.seed, number, is_calm, &names);
-            self.take(step, &names).await;
+            self.take(plan::step(self.seed, number, is_calm)).await;
             if number % ROUND == ROUND - 1 || number == count - 1 {
                 self.quiet_moment().await;
             }
@@ -104,7 +102,7 @@ impl Run {
         self.tally.assert_enough();
     }
 
-    async fn take(&mut self, step: Step, all: &[String]) {
+    async fn take(&mut self, step: Step) {
         self.tally.steps += 1;
         match step {
             Step::Send { topic, count, turn } => {
@@ -114,9 +112,9 @@ impl Run {
                     let outcome = self.send(topic, way, number).await;
                     self.excuse_by_election([&outcome]).await;
                     let event = self.note_send(topic, way, number, &outcome, true);
-                    self.happened(topic, &all[way.broker], event.as_slice());
+                    self.happened(topic, BROKERS[way.broker], event.as_slice());
                     if !self.told_by_mqadmin.contains(topic) {
-                        self.must_be_done(topic, &all[way.broker], &outcome);
+                        self.must_be_done(topic, BROKERS[way.broker], &outcome);
                     }
                 }
             }
@@ -129,23 +127,23 @@ impl Run {
                 // One that is cut off serves what it knows; that may have been deleted since.
                 let is_in_touch = self.is_calm;
                 let event = self.note_send(topic, way, number, &outcome, is_in_touch);
-                self.happened(topic, &all[broker], event.as_slice());
+                self.happened(topic, BROKERS[broker], event.as_slice());
             }
             Step::Change { topic, by, change, turn } => {
                 let change = self.certain(topic, by, change).await;
                 let way = if let Some(turn) = turn { self.way(topic, turn).await } else { None };
                 let Some(way) = way else {
-                    let told = self.caller(topic).change(by, &change, all).await;
+                    let told = self.caller(topic).change(by, &change).await;
                     self.excuse_by_election(told.values()).await;
                     return self.note_change(topic, by, &change, &told, None);
                 };
                 // The first queue is there, however many there are.
                 let (way, number) = (Way { queue: 0, ..way }, self.model.number());
-                let changing = self.caller(topic).change(by, &change, all);
+                let changing = self.caller(topic).change(by, &change);
                 let (told, outcome) = tokio::join!(changing, self.send(topic, way, number));
                 self.excuse_by_election(told.values().chain([&outcome])).await;
                 let event = self.note_send(topic, way, number, &outcome, true);
-                let sent = event.map(|event| (all[way.broker].as_str(), event));
+                let sent = event.map(|event| (BROKERS[way.broker], event));
                 self.note_change(topic, by, &change, &told, sent);
             }
             Step::Broker { broker, trouble } => self.trouble_broker(broker, trouble).await,
@@ -193,8 +191,8 @@ impl Run {
         let writable: Vec<_> =
             route.queue_datas.iter().filter(|queues| queues.is_writable()).collect();
         let chosen = writable.get(turn as usize % writable.len().max(1))?;
-        let is_it = |broker: &TestBroker| broker.name == chosen.broker_name;
-        let broker = self.brokers.iter().position(is_it).expect("one of ours");
+        let broker =
+            BROKERS.iter().position(|name| *name == chosen.broker_name).expect("one of ours");
         let (read, write) = (chosen.read_queue_nums, chosen.write_queue_nums);
         // A broker that `mqadmin` told to delete it takes the topic from a route that does not know yet.
         let made = match self.told_by_mqadmin.contains(topic) {
@@ -333,9 +331,9 @@ impl Run {
             Change::Put { wish, .. } => Event::Put(*wish),
             Change::Delete | Change::DeleteUnrouted => Event::Deleted,
         };
-        for (broker, outcome) in told {
+        for (&broker, outcome) in told {
             self.must_be_done(topic, broker, outcome);
-            let sent_here = sent.take_if(|(to, _)| *to == broker.as_str());
+            let sent_here = sent.take_if(|(to, _)| *to == broker);
             let mut together = Vec::from_iter(sent_here.map(|(_, event)| event));
             let place = place(topic, broker);
             match outcome {
