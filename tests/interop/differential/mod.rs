@@ -44,32 +44,32 @@ const LOOK_INTERVAL: u64 = 100;
 /// Requests that make no sense, of any code.
 const NONSENSE: i32 = 0;
 
-/// Every code, and how often a step of its kind is taken.
-const CODES: [(i32, usize); 24] = [
-    (request::PUT_KV_CONFIG, 3),
-    (request::GET_KV_CONFIG, 2),
-    (request::DELETE_KV_CONFIG, 2),
-    (request::REGISTER_BROKER, 25),
-    (request::UNREGISTER_BROKER, 14),
-    (request::GET_ROUTEINFO_BY_TOPIC, 6),
-    (request::GET_BROKER_CLUSTER_INFO, 2),
-    (request::WIPE_WRITE_PERM_OF_BROKER, 2),
-    (request::GET_ALL_TOPIC_LIST_FROM_NAMESERVER, 2),
-    (request::DELETE_TOPIC_IN_NAMESRV, 3),
-    (request::REGISTER_TOPIC_IN_NAMESRV, 3),
-    (request::GET_KVLIST_BY_NAMESPACE, 2),
-    (request::GET_TOPICS_BY_CLUSTER, 2),
-    (request::GET_SYSTEM_TOPIC_LIST_FROM_NS, 2),
-    (request::GET_UNIT_TOPIC_LIST, 2),
-    (request::GET_HAS_UNIT_SUB_TOPIC_LIST, 2),
-    (request::GET_HAS_UNIT_SUB_UNUNIT_TOPIC_LIST, 2),
-    (request::GET_NAMESRV_CONFIG, 2),
-    (request::QUERY_DATA_VERSION, 4),
-    (request::ADD_WRITE_PERM_OF_BROKER, 2),
-    (request::GET_BROKER_MEMBER_GROUP, 2),
-    (request::BROKER_HEARTBEAT, 4),
-    (tools::UNKNOWN, 2),
-    (NONSENSE, 8),
+/// How often a step is taken for each code.
+const CODES: [(u64, i32); 24] = [
+    (3, request::PUT_KV_CONFIG),
+    (2, request::GET_KV_CONFIG),
+    (2, request::DELETE_KV_CONFIG),
+    (25, request::REGISTER_BROKER),
+    (14, request::UNREGISTER_BROKER),
+    (6, request::GET_ROUTEINFO_BY_TOPIC),
+    (2, request::GET_BROKER_CLUSTER_INFO),
+    (2, request::WIPE_WRITE_PERM_OF_BROKER),
+    (2, request::GET_ALL_TOPIC_LIST_FROM_NAMESERVER),
+    (3, request::DELETE_TOPIC_IN_NAMESRV),
+    (3, request::REGISTER_TOPIC_IN_NAMESRV),
+    (2, request::GET_KVLIST_BY_NAMESPACE),
+    (2, request::GET_TOPICS_BY_CLUSTER),
+    (2, request::GET_SYSTEM_TOPIC_LIST_FROM_NS),
+    (2, request::GET_UNIT_TOPIC_LIST),
+    (2, request::GET_HAS_UNIT_SUB_TOPIC_LIST),
+    (2, request::GET_HAS_UNIT_SUB_UNUNIT_TOPIC_LIST),
+    (2, request::GET_NAMESRV_CONFIG),
+    (4, request::QUERY_DATA_VERSION),
+    (2, request::ADD_WRITE_PERM_OF_BROKER),
+    (2, request::GET_BROKER_MEMBER_GROUP),
+    (4, request::BROKER_HEARTBEAT),
+    (2, tools::UNKNOWN),
+    (8, NONSENSE),
 ];
 
 #[tokio::test]
@@ -94,16 +94,15 @@ async fn answers_are_those_of_a_stock_name_server() {
 /// Steps of all kinds until there are enough requests, then of those that are too few, then until
 /// each intended difference was met.
 async fn play(game: &mut Game, requests: u64) {
-    let weighted = CODES.map(|(code, weight)| vec![code; weight]).concat();
     for steps in 1_u64.. {
         let few =
-            CODES.iter().find(|(code, _)| *code != NONSENSE && game.sides.count(*code) < EACH);
+            CODES.iter().find(|(_, code)| *code != NONSENSE && game.sides.count(*code) < EACH);
         let code = match few {
-            _ if game.sides.total() < requests => *game.random.pick(&weighted),
-            Some((code, _)) => *code,
+            _ if game.sides.total() < requests => game.random.weighted(&CODES),
+            Some((_, code)) => *code,
             // A difference that is not met by then is none any more.
             None if game.sides.unmet().is_empty() || game.sides.total() > 4 * requests => return,
-            None => *game.random.pick(&weighted),
+            None => game.random.weighted(&CODES),
         };
         game.sides.log(format!("-- step {steps}"));
         step(game, code).await;
