@@ -61,8 +61,8 @@ pub(crate) fn all() -> Vec<Decoder> {
 
 fn frames() -> Vec<Decoder> {
     let whole = |header| {
-        let fields = [("topic", "T"), ("queueId", "3"), ("a", "\u{e9}\"\\")].into_iter().collect();
-        let command = RemotingCommand::request(11).with_ext(fields).with_body("body");
+        let fields = [("topic", "T"), ("queueId", "3"), ("a", "\u{e9}\"\\")];
+        let command = requests::command(11, &fields).with_body("body");
         let command = RemotingCommand { header, remark: Some("remark".into()), ..command };
         requests::frames(&[command])
     };

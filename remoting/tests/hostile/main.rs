@@ -29,7 +29,7 @@ use flate2::read::ZlibDecoder;
 use parking_lot::Mutex;
 use signpost_testkit::memory::{PeakAlloc, measured};
 use signpost_testkit::needs::is_long;
-use signpost_testkit::random::number_from;
+use signpost_testkit::random::{Random, seeded};
 
 use decoders::{Decoder, Form, INFLATED_BYTES_MAX, all};
 
@@ -48,8 +48,7 @@ const MALFORMED: usize = 200;
 #[test]
 fn nothing_panics_and_nothing_swells() {
     let _alone = ONE_AT_A_TIME.lock();
-    let seed = number_from("SIGNPOST_SEED").unwrap_or(0x5EED_1234_ABCD_0001);
-    println!("SIGNPOST_SEED={seed}");
+    let Random(seed) = seeded();
     let mut swollen = Vec::new();
     // The dense inputs are large, and take most of the time.
     let (json, zlib) = if is_long() { (dense::json(), dense::zlib()) } else { Default::default() };
@@ -60,7 +59,7 @@ fn nothing_panics_and_nothing_swells() {
             Form::Zlib => &zlib,
             Form::Binary | Form::Fields => &[],
         };
-        judge(&decoder, all.iter().chain(dense), &mut swollen);
+        swollen.extend(judge(&decoder, all.iter().chain(dense)).into_iter().take(3));
     }
     assert!(swollen.is_empty(), "{} swell:\n{}", swollen.len(), swollen.join("\n"));
 }
@@ -73,24 +72,19 @@ fn inflated_bytes(input: &[u8], max_bytes: usize) -> usize {
     inflated.len()
 }
 
-/// Has a decoder read these inputs, and notes the first that take too much memory.
-fn judge<'a>(
-    decoder: &Decoder,
-    inputs: impl Iterator<Item = &'a Vec<u8>>,
-    swollen: &mut Vec<String>,
-) {
+/// Has a decoder read these inputs, and describes those that take too much memory.
+fn judge<'a>(decoder: &Decoder, inputs: impl Iterator<Item = &'a Vec<u8>>) -> Vec<String> {
     let Decoder { name, decode, good, form, .. } = decoder;
     assert!(decode(good), "{name} takes what is good");
-    let (mut count, mut refused, mut said) = (0, 0, 0);
+    let (mut count, mut refused, mut swollen) = (0, 0, Vec::new());
     for input in inputs {
         let inflated = (*form == Form::Zlib).then(|| inflated_bytes(input, INFLATED_BYTES_MAX));
         let received = input.len().max(inflated.unwrap_or(0));
         let (taken, took) = measured(&MEMORY, || decode(input));
         count += 1;
         refused += usize::from(!taken);
-        if took > FACTOR * received + BESIDES_BYTES && said < 3 {
-            said += 1;
-            let shown = String::from_utf8_lossy(&input[..input.len().min(100)]).into_owned();
+        if took > FACTOR * received + BESIDES_BYTES {
+            let shown = String::from_utf8_lossy(&input[..input.len().min(100)]);
             swollen.push(format!("{name}: {took} bytes for {received}: {shown}"));
         }
     }
@@ -98,4 +92,5 @@ fn judge<'a>(
     // What takes any text refuses none.
     let malformed = if decoder.refuses { refused } else { count };
     assert!(malformed >= MALFORMED, "{name}: only {malformed} were bad");
+    swollen
 }
