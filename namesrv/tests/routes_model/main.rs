@@ -32,16 +32,17 @@ type Tally = BTreeMap<String, u64>;
 /// The 18 names that [`kind`] gives, and "narrowed", "early" and "snapshot".
 const KINDS: usize = 21;
 
-fn run_share(share: u64, shares: usize) {
+/// Runs every second seed, beginning with `first`.
+fn run_half(first: u64) {
     if let Some(seed) = number_from("ROUTES_SEED") {
-        if share == 0 {
+        if first == 0 {
             run(seed, &mut Tally::new());
         }
         return;
     }
     let mut tally = Tally::new();
     let usual = if is_long() { SEQUENCES } else { FEW_SEQUENCES };
-    for seed in (share..number_from("ROUTES_SEQUENCES").unwrap_or(usual)).step_by(shares) {
+    for seed in (first..number_from("ROUTES_SEQUENCES").unwrap_or(usual)).step_by(2) {
         run(seed, &mut tally);
     }
     println!("{tally:#?}");
@@ -51,18 +52,18 @@ fn run_share(share: u64, shares: usize) {
 
 #[test]
 fn random_commands_agree_with_the_model_even_seeds() {
-    run_share(0, 2);
+    run_half(0);
 }
 
 #[test]
 fn random_commands_agree_with_the_model_odd_seeds() {
-    run_share(1, 2);
+    run_half(1);
 }
 
 /// One sequence. Everything in it follows from `seed`.
 fn run(seed: u64, tally: &mut Tally) {
     let mut generator = Generator::new(seed);
-    let mut model = Model::new(FENCES_MAX);
+    let mut model = Model::new();
     let mut tables = RouteTables::with_fences_max(FENCES_MAX);
     let mut follower = RouteTables::with_fences_max(FENCES_MAX);
     let mut count = |kind: &str| *tally.entry(kind.to_owned()).or_default() += 1;

@@ -69,13 +69,12 @@ pub(crate) struct Model {
     pub deleted: BTreeMap<String, u64>,
     /// Which contents the digests seen so far stand for.
     pub digests: BTreeMap<u64, Living>,
-    pub fences_max: usize,
 }
 
 impl Model {
-    pub(crate) fn new(fences_max: usize) -> Self {
+    pub(crate) fn new() -> Self {
         let access = access::Access { anonymous_reads: true, ..Default::default() };
-        Self { version: 1, access, fences_max, ..Self::default() }
+        Self { version: 1, access, ..Self::default() }
     }
 
     /// Applies a command, and notes the index for everything that clients see changed.

@@ -236,7 +236,7 @@ impl Model {
 
     fn fence(&mut self, key: &BrokerKey, claim: Claim, index: u64) {
         self.fences.insert(key.clone(), (claim, index));
-        while self.fences.len() > self.fences_max {
+        while self.fences.len() > crate::FENCES_MAX {
             let oldest = self.fences.iter().min_by_key(|(key, (_, at))| (*at, (*key).clone()));
             let oldest = oldest.unwrap().0.clone();
             self.fences.remove(&oldest);
