@@ -34,57 +34,48 @@ pub(crate) struct RegistrationsArgs {
     repeats: usize,
 }
 
-/// What one round has shown of one name service.
-#[derive(Debug, Clone, Copy)]
-struct Shown {
-    /// All brokers' first registrations, seconds.
-    first_s: f64,
-    /// CPU for each of these, ms.
-    first_cpu_ms: f64,
-    /// CPU for each repeat, ms.
-    repeat_cpu_ms: f64,
-}
-
 pub(crate) async fn run(options: &RegistrationsArgs) -> Result<()> {
     report::title(&format!(
         "registrations: {} brokers × the same {} topics, all at once",
         options.brokers, options.topics
     ));
     let mut first = Rounds::new(&["signpost, s", "stock, s"]);
-    let (mut ours, mut stock) = (Vec::new(), Vec::new());
+    let (mut ours, mut stock) = (Rounds::default(), Rounds::default());
     for _ in 0..options.rounds {
         // Spread over all three replicas, and acknowledged when a quorum has them on disk.
         let cluster = cluster::start(&[]).await;
         cluster.leader().await;
         let converged = async || cluster.converged().await;
-        let shown = measure(&cluster.name_servers(), options, &cluster.pids(), converged).await?;
+        let (our_s, cpu_ms) =
+            measure(&cluster.name_servers(), options, &cluster.pids(), converged).await?;
+        ours.keep(cpu_ms.into());
         drop(cluster);
         // A stock name server that has just started, and keeps them in memory.
         let server = server::stock().await?;
-        let other = measure(&[server.address], options, &[server.pid], async || 0).await?;
-        first.add(vec![shown.first_s, other.first_s]);
-        ours.push(shown);
-        stock.push(other);
+        let (stock_s, cpu_ms) =
+            measure(&[server.address], options, &[server.pid], async || 0).await?;
+        stock.keep(cpu_ms.into());
+        first.add(vec![our_s, stock_s]);
     }
     first.show_medians();
-    let cpu = |shown: &[Shown], figure: fn(&Shown) -> f64| report::median(shown.iter().map(figure));
-    for (name, shown) in [("signpost, three replicas together", &ours), ("stock", &stock)] {
-        let (first, repeat) = (cpu(shown, |s| s.first_cpu_ms), cpu(shown, |s| s.repeat_cpu_ms));
+    for (name, cpu_ms) in [("signpost, three replicas together", &ours), ("stock", &stock)] {
+        let (first, repeat) = (cpu_ms.median(0), cpu_ms.median(1));
         let what = format!("CPU for each registration, {name}: first, unchanged");
         report::figure(&what, format!("{first:.2} ms, {repeat:.2} ms"));
     }
-    report::at_most("CPU for each unchanged, ms", cpu(&ours, |s| s.repeat_cpu_ms), 0.3);
+    report::at_most("CPU for each unchanged, ms", ours.median(1), 0.3);
     report::at_most("first registrations, time ÷ stock's", first.ratio(0, 1), 1.0);
     Ok(())
 }
 
+/// Returns the seconds that all first registrations took, and the CPU time in ms for each of them and for each repeat.
 /// `converged` waits until the servers have nothing left to do, and answers the index of their log.
 async fn measure(
     addresses: &[SocketAddr],
     options: &RegistrationsArgs,
     pids: &[u32],
     converged: impl AsyncFn() -> u64,
-) -> Result<Shown> {
+) -> Result<(f64, [f64; 2])> {
     // Spread over the addresses.
     let places = (0..options.brokers).zip(addresses.chunks(1).cycle());
     let brokers = Registrant::connect(places, options.topics).await?;
@@ -107,11 +98,9 @@ async fn measure(
         return Err(format!("repeats wrote {written} log entries").into());
     }
     let each_ms = |cpu: Duration, count: usize| cpu.as_secs_f64() * 1e3 / count.max(1) as f64;
-    Ok(Shown {
-        first_s,
-        first_cpu_ms: each_ms(first, options.brokers),
-        repeat_cpu_ms: each_ms(repeats, options.brokers * options.repeats),
-    })
+    let cpu_ms =
+        [each_ms(first, options.brokers), each_ms(repeats, options.brokers * options.repeats)];
+    Ok((first_s, cpu_ms))
 }
 
 /// A broker with a connection of its own, and its registration (103).
