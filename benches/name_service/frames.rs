@@ -2,7 +2,6 @@
 //! and answers of which only the length is looked at.
 
 use std::io;
-use std::net::SocketAddr;
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use signpost_remoting::FrameCodec;
@@ -10,7 +9,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio_util::codec::Decoder as _;
 
 use crate::Result;
-use crate::load::{Callers, ClientConnection, connect, open_callers};
+use crate::load::{Callers, ClientConnection, open_callers};
 use crate::support::calls::success;
 
 const READ_BYTES: usize = 64 * 1024;
@@ -33,47 +32,44 @@ pub(crate) async fn callers<S: AsyncRead + AsyncWrite + Send + Unpin + 'static>(
     count: usize,
     in_flight: usize,
 ) -> Result<Box<dyn Callers>> {
-    let answer_bytes = FrameConnection::new(connect().await?).answer(request).await?.len();
+    let answer_bytes = answer(connect().await?, request).await?.len();
     let requests = Bytes::from(request.repeat(in_flight));
     let open = async |_| {
-        Ok(FrameConnection { in_flight, answer_bytes, ..FrameConnection::new(connect().await?) })
+        let stream = connect().await?;
+        Ok(FrameConnection { stream, buffer: BytesMut::new(), in_flight, answer_bytes })
     };
     open_callers(count, open, move |_, _| requests.clone()).await
 }
 
 /// The bytes of the answer to these bytes of a request, which must be a success.
-pub(crate) async fn answer(address: SocketAddr, request: &[u8]) -> Result<Vec<u8>> {
-    FrameConnection::new(connect(address).await?).answer(request).await
+pub(crate) async fn answer(
+    mut stream: impl AsyncRead + AsyncWrite + Unpin,
+    request: &[u8],
+) -> Result<Vec<u8>> {
+    stream.write_all(request).await?;
+    stream.flush().await?;
+    let mut buffer = BytesMut::new();
+    let length = next_frame(&mut stream, &mut buffer).await?;
+    let bytes = buffer[..length].to_vec();
+    let answer = FrameCodec::default().decode(&mut buffer)?.ok_or("half an answer")?;
+    Ok(success(answer).map(|_| bytes)?)
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> FrameConnection<S> {
-    fn new(stream: S) -> Self {
-        Self { stream, buffer: BytesMut::new(), in_flight: 1, answer_bytes: 0 }
-    }
-
-    /// The bytes of the answer to this request, which must be a success.
-    async fn answer(mut self, request: &[u8]) -> Result<Vec<u8>> {
-        self.stream.write_all(request).await?;
-        self.stream.flush().await?;
-        let length = self.next_frame().await?;
-        let bytes = self.buffer[..length].to_vec();
-        let answer = FrameCodec::default().decode(&mut self.buffer)?.ok_or("half an answer")?;
-        Ok(success(answer).map(|_| bytes)?)
-    }
-
-    /// Reads until the next frame is there as a whole; its length with the prefix.
-    async fn next_frame(&mut self) -> io::Result<usize> {
-        loop {
-            if let Some(prefix) = self.buffer.first_chunk::<PREFIX_BYTES>() {
-                let whole = PREFIX_BYTES + u32::from_be_bytes(*prefix) as usize;
-                if self.buffer.len() >= whole {
-                    return Ok(whole);
-                }
+/// Reads until the next frame is there as a whole; its length with the prefix.
+async fn next_frame(
+    stream: &mut (impl AsyncRead + Unpin),
+    buffer: &mut BytesMut,
+) -> io::Result<usize> {
+    loop {
+        if let Some(prefix) = buffer.first_chunk::<PREFIX_BYTES>() {
+            let whole = PREFIX_BYTES + u32::from_be_bytes(*prefix) as usize;
+            if buffer.len() >= whole {
+                return Ok(whole);
             }
-            self.buffer.reserve(READ_BYTES);
-            if self.stream.read_buf(&mut self.buffer).await? == 0 {
-                return Err(io::ErrorKind::UnexpectedEof.into());
-            }
+        }
+        buffer.reserve(READ_BYTES);
+        if stream.read_buf(buffer).await? == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
         }
     }
 }
@@ -83,7 +79,8 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> ClientConnection for Fr
         self.stream.write_all(&requests).await?;
         self.stream.flush().await?;
         for _ in 0..self.in_flight {
-            let (length, wanted) = (self.next_frame().await?, self.answer_bytes);
+            let length = next_frame(&mut self.stream, &mut self.buffer).await?;
+            let wanted = self.answer_bytes;
             if length != wanted {
                 return Err(format!("an answer of {length} bytes instead of {wanted}").into());
             }

@@ -45,7 +45,7 @@ pub(crate) async fn local(options: &LookupsArgs) -> Result<()> {
     let brokers = Registrant::connect((0..BROKERS).map(|n| (n, &*places)), TOPICS).await?;
     all_at_once(&brokers).await?;
     let request = requests::frames(&[lookup()]);
-    let answer = frames::answer(address, &request).await?;
+    let answer = frames::answer(connect(address).await?, &request).await?;
     let echo = Job::Echo { request_bytes: request.len(), answer: answer.clone() }.start().await?;
     servers.insert(1, ("echo", echo.address, echo.pid));
     for (connections, in_flight) in [(16, 1), (64, 1), (16, 16)] {
@@ -88,7 +88,7 @@ pub(crate) async fn linearizable(options: &LookupsArgs) -> Result<()> {
     let Some(etcd) = Etcd::start(&options.etcd).await? else { return Ok(()) };
     let (address, request) = (cluster.remoting(follower), requests::frames(&[lookup()]));
     let ours = frames::callers(|| connect(address), &request, 64, 1).await?;
-    let value = "v".repeat(frames::answer(address, &request).await?.len());
+    let value = "v".repeat(frames::answer(connect(address).await?, &request).await?.len());
     let their_leader = etcd.leader().await?;
     let put = message(&["route", &value]);
     EtcdConnection::open(their_leader, "Put").await?.call(put).await?;
