@@ -82,7 +82,7 @@ pub enum Protocol {
 }
 
 /// One write of one process. `incarnation` orders the processes, `seq` the writes of one process.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Claim {
     /// The process. Below 2^53.
     pub incarnation: u64,

@@ -16,7 +16,7 @@ use crate::history::{Operation, Outcome, ReadTarget};
 /// The highest claim, and whether it is alive.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub(super) struct BrokerState {
-    highest: Option<(u64, u64)>,
+    highest: Option<Claim>,
     alive: bool,
 }
 
@@ -33,16 +33,14 @@ pub(super) enum BrokerCall {
 }
 
 pub(super) fn step(now: &BrokerState, call: &BrokerCall) -> Option<BrokerState> {
-    let order = |claim: &Claim| Some((claim.incarnation, claim.seq));
-    let alive = |claim| BrokerState { highest: order(claim), alive: true };
-    match call {
-        BrokerCall::Register(claim) if order(claim) > now.highest => Some(alive(claim)),
+    let alive = |claim| BrokerState { highest: Some(claim), alive: true };
+    match *call {
+        BrokerCall::Register(claim) if Some(claim) > now.highest => Some(alive(claim)),
         // With an equal claim it is a retry.
         BrokerCall::Register(claim) | BrokerCall::Patch(claim) => {
-            (now.alive && order(claim) >= now.highest).then(|| alive(claim))
+            (now.alive && Some(claim) >= now.highest).then(|| alive(claim))
         }
         BrokerCall::Unregister(claim) => {
-            let claim = claim.as_ref().and_then(order);
             Some(BrokerState { highest: now.highest.max(claim), alive: false })
         }
         BrokerCall::Listed(None) => Some(BrokerState { alive: false, ..now.clone() }),
