@@ -28,9 +28,6 @@ use crate::network::{Network, namespaces};
 use crate::scenario::RunRequest;
 use crate::workload::settings::{Names, OWN_PREFIX, Replica};
 
-/// The size of a replica's disk, where disks are to be filled up.
-const SMALL_DISK_MEBIBYTES: u64 = 96;
-
 /// The file with the key that encrypts signing secrets.
 const SECRETS_KEY_FILE: &str = "secrets.key";
 /// The file with the token of all embedded brokers.
@@ -124,7 +121,7 @@ impl Cluster {
         fs::create_dir_all(&dir)?;
         let plan = self.network.add(id).await?;
         if self.small_disks {
-            namespaces::small_disk(&dir, SMALL_DISK_MEBIBYTES).await?;
+            namespaces::small_disk(&dir).await?;
         }
         // Every replica gets the same token before it would create its own, so it does not matter who leads.
         // `copy` keeps the mode: only the owner may read the file.

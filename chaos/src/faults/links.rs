@@ -10,8 +10,6 @@ use crate::network::shapes::{between, bridge, from, isolated, ring, to};
 use crate::network::{Link, Trouble};
 use crate::random::Random;
 
-/// This percentage of packets are lost on a lossy link.
-const LOSS_PERCENT: u8 = 25;
 /// How long a flapping link is cut, and how long it is well.
 const FLAP_MS: (u64, u64) = (200, 600);
 
@@ -37,7 +35,7 @@ pub(super) async fn make(fault: &ActiveFault<'_>) -> Result<(), Error> {
         FaultKind::Ring => (all.clone(), ring(&all), Trouble::Cut),
         FaultKind::SlowLinks => (all.clone(), between(&all, &all), Trouble::Slow),
         FaultKind::FarLinks => (all.clone(), between(&all, &all), Trouble::Far),
-        FaultKind::LossyLinks => (all.clone(), between(&all, &all), Trouble::Lossy(LOSS_PERCENT)),
+        FaultKind::LossyLinks => (all.clone(), between(&all, &all), Trouble::Lossy),
         _ => return flap(fault, leader, &all).await,
     };
     testbed.cluster.network.set(&links, how).await?;

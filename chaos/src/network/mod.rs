@@ -24,6 +24,9 @@ use self::namespaces::Namespaces;
 use self::proxy::Proxies;
 use crate::scenario::RunRequest;
 
+/// This percentage of packets are lost on a lossy link.
+const LOSS_PERCENT: u64 = 25;
+
 /// One direction between two replicas.
 pub type Link = (NodeId, NodeId);
 
@@ -32,8 +35,8 @@ pub type Link = (NodeId, NodeId);
 pub(crate) enum Trouble {
     /// Nothing arrives.
     Cut,
-    /// This percentage of packets are lost. Proxies, which see no packets, hold data up now and then.
-    Lossy(u8),
+    /// [`LOSS_PERCENT`] of packets are lost. Proxies, which see no packets, hold data up now and then.
+    Lossy,
     /// Everything takes 40 ms: 80 ms there and back.
     Far,
     /// Data crawls. Proxies delay it; namespaces narrow the link, and delay it where the kernel can.

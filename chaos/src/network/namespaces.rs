@@ -17,7 +17,7 @@ use signpost_raft::machine::NodeId;
 use tokio::process::Command;
 use tokio::sync::Mutex;
 
-use super::{Trouble, Troubles};
+use super::{LOSS_PERCENT, Trouble, Troubles};
 
 /// The network of all addresses; nothing outside the namespaces sees it.
 pub(super) const RANGE: &str = "10.66.0.0/24";
@@ -31,6 +31,8 @@ const REPLICA_PORTS: [u16; 3] = [8876, 9876, 7876];
 const FIRST_PORT: u16 = 20_000;
 /// Replicas with higher numbers have no address.
 const NODE_MAX: NodeId = 200;
+/// The size of a replica's disk, where disks are to be filled up.
+const SMALL_DISK_MEBIBYTES: u64 = 96;
 /// A link so narrow that heartbeats wait behind log entries.
 const NARROW: &[&str] = &["tbf", "rate", "400kbit", "burst", "1600", "latency", "400ms"];
 /// Where the kernel has it: delay, as on a line across a continent, and jitter.
@@ -157,7 +159,7 @@ fn rules(troubles: &Troubles, node: NodeId) -> String {
     for ((from, _), trouble) in troubles.iter().filter(|((_, to), _)| *to == node) {
         let share = match trouble {
             Trouble::Cut => String::new(),
-            Trouble::Lossy(share) => format!("numgen random mod 100 < {share} "),
+            Trouble::Lossy => format!("numgen random mod 100 < {LOSS_PERCENT} "),
             Trouble::Far | Trouble::Slow => continue,
         };
         let from = address(*from);
@@ -183,8 +185,8 @@ async fn run(program: &str, arguments: impl IntoIterator<Item = &str>) -> Result
 
 /// Puts a small file system of its own over a directory, to be filled up. It vanishes with the mount
 /// namespace.
-pub(crate) async fn small_disk(at: &Path, mebibytes: u64) -> Result<(), Error> {
-    let size = format!("size={mebibytes}m,mode=0700");
+pub(crate) async fn small_disk(at: &Path) -> Result<(), Error> {
+    let size = format!("size={SMALL_DISK_MEBIBYTES}m,mode=0700");
     run("mount", ["-t", "tmpfs", "-o", &size, "none", &at.to_string_lossy()]).await
 }
 
@@ -204,13 +206,13 @@ mod tests {
     fn rules_are_made_for_the_receiving_end() {
         let troubles = Troubles::from([
             ((1, 2), Trouble::Cut),
-            ((2, 1), Trouble::Lossy(30)),
+            ((2, 1), Trouble::Lossy),
             ((3, 2), Trouble::Slow),
         ]);
         let cut = "flush chain inet chaos in\nadd rule inet chaos in ip saddr 10.66.0.1 drop\n";
         assert_eq!(rules(&troubles, 2), cut);
         let lossy = rules(&troubles, 1);
-        assert!(lossy.ends_with("10.66.0.2 numgen random mod 100 < 30 drop\n"), "{lossy}");
+        assert!(lossy.ends_with("10.66.0.2 numgen random mod 100 < 25 drop\n"), "{lossy}");
         assert!(is_slow(&troubles, 3) && !is_slow(&troubles, 2));
     }
 }

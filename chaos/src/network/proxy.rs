@@ -22,7 +22,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::{Link, Trouble, Troubles};
+use super::{LOSS_PERCENT, Link, Trouble, Troubles};
 
 /// The largest first frame that is looked into; the replicas' own limit.
 const HELLO_BYTES_MAX: usize = 64 * 1024;
@@ -139,7 +139,7 @@ async fn one_way(
                 Some(Trouble::Slow) => SLOW,
                 Some(Trouble::Far) => FAR,
                 // Spread evenly and not at random: the count decides which piece is held up.
-                Some(Trouble::Lossy(share)) if count * 37 % 100 < u64::from(*share) => LOST,
+                Some(Trouble::Lossy) if count * 37 % 100 < LOSS_PERCENT => LOST,
                 _ => links.usual,
             };
             if put.send((Instant::now() + delay, piece)).await.is_err() {
