@@ -20,7 +20,8 @@ pub struct TlsClient {
 }
 
 impl TlsClient {
-    /// Shows the certificate in `keys`, if a server asks for one.
+    /// Shows the certificate in `keys`, if a server asks for one. With [`ServerCheck::Nothing`], a server that lists only
+    /// other authorities gets none.
     #[must_use]
     pub fn new(keys: TlsKeys, check: ServerCheck) -> Self {
         Self { keys, check }
@@ -66,7 +67,15 @@ impl TlsClient {
 }
 
 fn with_address(error: &io::Error, address: &str) -> io::Error {
-    let hint = if is_of_plain_server(error) { "; it may speak plain text only" } else { "" };
+    use rustls::CertificateError::{BadSignature, UnknownIssuer};
+    let hint = match error.get_ref().and_then(|cause| cause.downcast_ref()) {
+        // The signature is bad if the two authorities have the same name.
+        Some(rustls::Error::InvalidCertificate(UnknownIssuer | BadSignature)) => {
+            "; its certificate is not from a trusted authority, so compare ca.crt at both ends"
+        }
+        _ if is_of_plain_server(error) => "; it may speak plain text only",
+        _ => "",
+    };
     io::Error::new(error.kind(), format!("TLS with {address}: {error}{hint}"))
 }
 

@@ -14,6 +14,7 @@ use rustls::server::danger::ClientCertVerifier;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
+use crate::client_certificate::IfTrusted;
 use crate::files::{TlsError, TlsFiles, certificates, read_all, wrong};
 use crate::names::{dns_names, replica_name_in, validity_of};
 use crate::verify::{AnyClient, ServerAnywhere, ServerCheck, provider};
@@ -193,6 +194,9 @@ impl Loaded {
         };
         let config = match &self.own {
             None => builder.with_no_client_auth(),
+            Some(own) if check == ServerCheck::Nothing => {
+                builder.with_client_cert_resolver(Arc::new(IfTrusted(Arc::clone(own))))
+            }
             Some(own) => builder.with_client_cert_resolver(resolver(own)),
         };
         Ok(Arc::clone(made.get_or_init(|| Arc::new(config))))

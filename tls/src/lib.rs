@@ -7,6 +7,7 @@
 //! | [`accept`] | [`AcceptedStream`]: a connection that tells TLS from plain text by its first byte; [`PortSecurity`]: which of them a port speaks |
 //! | `reread` | a stream whose first bytes may be read once more |
 //! | [`connect`] | [`TlsClient`]: outgoing connections, and whose certificate they accept |
+//! | `client_certificate` | when a client presents its certificate to a stock broker |
 //! | [`address`] | the host in an address, and whether connections to it leave this machine |
 //! | `verify` | the rules for certificates that rustls does not have |
 //! | `names` | the names in a certificate, and how replicas are named |
@@ -17,6 +18,7 @@
 
 pub mod accept;
 pub mod address;
+mod client_certificate;
 pub mod connect;
 mod files;
 pub mod issue;

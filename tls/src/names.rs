@@ -5,7 +5,7 @@ use std::time::SystemTime;
 
 use rustls::pki_types::{CertificateDer, ServerName};
 use x509_cert::Certificate;
-use x509_cert::der::Decode as _;
+use x509_cert::der::{Decode as _, Encode as _};
 use x509_cert::ext::pkix::SubjectAltName;
 use x509_cert::ext::pkix::name::GeneralName;
 
@@ -38,6 +38,12 @@ pub(crate) fn dns_names(certificate: &CertificateDer<'_>) -> Vec<String> {
         _ => None,
     };
     names.into_iter().filter_map(dns_name).collect()
+}
+
+/// The two distinguished names in a certificate, in DER.
+pub(crate) fn issuer_and_subject(certificate: &CertificateDer<'_>) -> Option<[Vec<u8>; 2]> {
+    let fields = Certificate::from_der(certificate).ok()?.tbs_certificate;
+    Some([fields.issuer.to_der().ok()?, fields.subject.to_der().ok()?])
 }
 
 /// From when until when a certificate is valid. `None`: it cannot be read.

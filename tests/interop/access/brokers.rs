@@ -5,7 +5,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use signpost_client::types::{RefusedCalls, SigningKey};
+use signpost_client::types::{PENDING_TOPICS, RefusedCalls, SigningKey};
 use signpost_remoting::{request, response};
 use signpost_testkit::requests::{self, command};
 use signpost_testkit::wait::{until, until_seen};
@@ -56,6 +56,10 @@ async fn brokers_register_under_their_own_names_and_no_other() {
     }
     shown(&servers, "observed", &both, SHOWN_WITHIN).await;
     assert_eq!(refused(&cluster).await, [], "they prove who they are in all that they do");
+    // Replicas reach both over TLS, although `five` does not trust their authority.
+    let deleted = cluster.admin(1).remove_topic("observed").await.expect("deleted").value;
+    let pending = || async { Ok::<_, ()>(cluster.value(PENDING_TOPICS, "observed").await) };
+    until_seen(&format!("both confirm {deleted:?}"), pending, Option::is_none).await;
     cluster.access("mode enforced").await.ok();
     let leader = cluster.kill_leader().await;
     cluster.leader().await;
