@@ -170,6 +170,24 @@ fn writing(cluster: &Cluster, token: &Path) -> Load<(u64, Result<u64, Option<u16
 }
 
 #[tokio::test]
+async fn a_running_command_reports_a_revoked_token_and_takes_the_next_one_from_its_file() {
+    let (_certificates, cluster, ops) = administered(Settings::default().allow_refusals()).await;
+    let token = cluster.mint("token", "add former --role reader").await;
+    cluster.access("mode enforced --anonymous-reads off --force").await.ok();
+    register(&ops, "broker-a", &["orders"], (1, 1)).await.expect("registered");
+    let line = format!("route orders --watch --token-file {}", token.display());
+    let mut watching = cluster.spawn("route", &line);
+    watching.says("broker-a").await;
+
+    ops.remove_credential("former").await.expect("revoked");
+    register(&ops, "broker-b", &["orders"], (1, 1)).await.expect("the waiting read ends");
+    watching.says("routes are denied").await;
+    register(&ops, "broker-c", &["orders"], (1, 1)).await.expect("registered");
+    fs::rename(cluster.mint("next", "add next --role reader").await, token).expect("replaced");
+    watching.says("broker-c").await;
+}
+
+#[tokio::test]
 async fn enforcing_right_after_observing_locks_no_broker_out() {
     let (_certificates, mut cluster, _) =
         administered(Settings::ttl(Duration::from_secs(24))).await;
