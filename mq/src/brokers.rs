@@ -7,6 +7,7 @@ use serde::de::DeserializeOwned;
 use signpost_producer::MessageQueue;
 use signpost_remoting::body::consumers::LockedQueues;
 use signpost_remoting::body::heartbeat::{SUBSCRIBE_ALL, TAG};
+use signpost_remoting::body::stats::{self, OffsetTable};
 use signpost_remoting::body::{LockBatch, QueueRef, Subscription};
 use signpost_remoting::broker::{
     ConsumerGroupHeader, GetGroupHeader, OffsetResponseHeader, SendBackHeader, TopicHeader,
@@ -291,41 +292,16 @@ impl QueueCalls<'_> {
     }
 }
 
-/// Reads the `offsetTable` of a group's statistics, or of a reset. Its keys are objects, `{{"topic":…}:…}`, which is not
-/// JSON. But each key and each value is.
+/// Reads the `offsetTable` of a group's statistics, or of a reset.
 pub(crate) fn offset_table<V: DeserializeOwned>(
     body: &[u8],
 ) -> Result<Vec<(MessageQueue, V)>, String> {
-    const NAME: &[u8] = b"\"offsetTable\"";
-    let at = body.windows(NAME.len()).position(|part| part == NAME).ok_or("no offsetTable")?;
-    let mut rest = &body[at + NAME.len()..];
-    if !(skip(&mut rest, b':') && skip(&mut rest, b'{')) {
-        return Err("the offsetTable is not a table".into());
-    }
-    let mut table = Vec::new();
-    while !skip(&mut rest, b'}') {
-        let QueueRef { topic, broker_name, queue_id } = value(&mut rest)?;
+    let OffsetTable { offset_table } = stats::from_body(body).map_err(|error| error.to_string())?;
+    let entry = |(QueueRef { topic, broker_name, queue_id }, value)| {
         let queue_id = queue_id.try_into().map_err(|_| "a queue's id is negative")?;
-        if !skip(&mut rest, b':') {
-            return Err("a queue in the offsetTable has no value".into());
-        }
-        table.push((MessageQueue { topic, broker_name, queue_id }, value(&mut rest)?));
-        skip(&mut rest, b',');
-    }
-    Ok(table)
-}
-
-/// Takes this byte from the front, if it is there.
-fn skip(rest: &mut &[u8], byte: u8) -> bool {
-    rest.trim_ascii_start().strip_prefix(&[byte]).map(|after| *rest = after).is_some()
-}
-
-/// Takes one JSON value from the front.
-fn value<T: DeserializeOwned>(rest: &mut &[u8]) -> Result<T, String> {
-    let mut values = serde_json::Deserializer::from_slice(rest).into_iter();
-    let value = values.next().ok_or("the offsetTable has no end")?;
-    *rest = &rest[values.byte_offset()..];
-    value.map_err(|error| error.to_string())
+        Ok((MessageQueue { topic, broker_name, queue_id }, value))
+    };
+    offset_table.into_iter().map(entry).collect()
 }
 
 #[cfg(test)]
@@ -339,7 +315,7 @@ mod tests {
         let table: Vec<_> = table.iter().map(|(queue, at)| (queue.to_string(), *at)).collect();
         assert_eq!(table, [("T@a}:3".to_owned(), 17), ("T@b:0".to_owned(), 0)]);
         assert_eq!(offset_table::<i64>(br#"{"consumeTps":0.0,"offsetTable":{}}"#), Ok(vec![]));
-        for end in 0..body.len() - 1 {
+        for end in 0..body.len() {
             assert!(offset_table::<i64>(&body[..end]).is_err(), "cut at {end}");
         }
     }

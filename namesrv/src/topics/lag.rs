@@ -10,6 +10,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use serde::Deserialize;
 use signpost_raft::blocking::{LARGE_BYTES, run_blocking_if};
+use signpost_remoting::body::stats::{self, OffsetTable, Progress};
 use signpost_remoting::broker::BrokerConsumeStatsHeader;
 use signpost_remoting::{RemotingCommand, request, response};
 use tokio::time::{Instant, timeout_at};
@@ -104,23 +105,7 @@ impl NameService {
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct AllGroups {
-    consume_stats_list: Vec<BTreeMap<String, Vec<GroupInTopic>>>,
-}
-
-/// RocketMQ's `ConsumeStats`, after [`with_tables_as_lists`].
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct GroupInTopic {
-    offset_table: Vec<QueueOrOffsets>,
-}
-
-/// A key of the table of offsets, or its value.
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-struct QueueOrOffsets {
-    topic: String,
-    broker_offset: i64,
-    consumer_offset: i64,
+    consume_stats_list: Vec<BTreeMap<String, Vec<OffsetTable<Progress>>>>,
 }
 
 /// Reads the body of an answer. The group that is furthest behind comes first.
@@ -130,17 +115,17 @@ fn read(body: &[u8]) -> Result<Vec<GroupLag>, String> {
             "its answer has more than {BODY_BYTES_MAX} bytes: ask it with mqadmin"
         ));
     }
-    let all: AllGroups = serde_json::from_slice(&with_tables_as_lists(body))
+    let all: AllGroups = stats::from_body(body)
         .map_err(|error| format!("its answer cannot be read: {}", cut(&error.to_string())))?;
     let mut lags = Vec::new();
     for (group, topics) in all.consume_stats_list.iter().flatten() {
-        for GroupInTopic { offset_table } in topics {
-            let Some(queue) = offset_table.first() else { continue };
+        for OffsetTable { offset_table } in topics {
+            let Some((queue, _)) = offset_table.first() else { continue };
             // After a broker has lost messages, a group may be ahead of it.
-            let behind = |of: &QueueOrOffsets| {
+            let behind = |of: &Progress| {
                 u64::try_from(of.broker_offset.saturating_sub(of.consumer_offset)).unwrap_or(0)
             };
-            let offsets = offset_table.iter().skip(1).step_by(2);
+            let offsets = offset_table.iter().map(|(_, progress)| progress);
             lags.push((offsets.map(behind).fold(0, u64::saturating_add), &**group, &*queue.topic));
         }
     }
@@ -148,28 +133,6 @@ fn read(body: &[u8]) -> Result<Vec<GroupLag>, String> {
     let row =
         |(messages, group, topic)| GroupLag { group: cut(group), topic: cut(topic), messages };
     Ok(lags.into_iter().take(ROWS_MAX).map(row).collect())
-}
-
-/// The keys of `offsetTable` are objects, which is not JSON. This makes `[key,value,…]` of each `{key:value,…}`.
-fn with_tables_as_lists(body: &[u8]) -> Vec<u8> {
-    let mut json = body.to_vec();
-    // `depth` counts braces from that of a table on, and is 0 outside of tables.
-    let (mut depth, mut in_text, mut escaped) = (0_usize, false, false);
-    for (at, byte) in json.iter_mut().enumerate() {
-        match (*byte, depth) {
-            _ if escaped => escaped = false,
-            (b'\\', _) => escaped = in_text,
-            (b'"', _) => in_text = !in_text,
-            _ if in_text => {}
-            (b'{', 0) if body[..at].ends_with(b"\"offsetTable\":") => (*byte, depth) = (b'[', 1),
-            (b':', 1) => *byte = b',',
-            (b'}', 1) => (*byte, depth) = (b']', 0),
-            (b'{', 1..) => depth += 1,
-            (b'}', 2..) => depth -= 1,
-            _ => {}
-        }
-    }
-    json
 }
 
 fn cut(text: &str) -> String {

@@ -8,6 +8,7 @@
 
 use std::collections::BTreeMap;
 
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::QueueRef;
@@ -131,24 +132,59 @@ pub fn members_offsets(members: &BTreeMap<String, Vec<u8>>) -> Vec<u8> {
 fn queue_table(body: &[u8]) -> Option<&[u8]> {
     const NAME: &[u8] = b"\"messageQueueTable\":";
     let at = body.windows(NAME.len()).position(|part| part == NAME)? + NAME.len();
-    let (mut depth, mut in_text, mut escaped) = (0_usize, false, false);
-    for (length, byte) in body[at..].iter().enumerate() {
-        match byte {
-            _ if escaped => escaped = false,
-            b'\\' => escaped = in_text,
-            b'"' => in_text = !in_text,
-            b'{' if !in_text => depth += 1,
-            b'}' if !in_text => {
-                depth = depth.checked_sub(1)?;
-                if depth == 0 {
-                    return Some(&body[at..=at + length]);
-                }
-            }
-            _ if depth == 0 => return None,
+    let mut depth = 0_usize;
+    for (length, byte) in outside_strings(&body[at..]) {
+        match (byte, depth) {
+            (b'{', _) => depth += 1,
+            (_, 0) => return None,
+            (b'}', 1) => return Some(&body[at..=at + length]),
+            (b'}', _) => depth -= 1,
             _ => {}
         }
     }
     None
+}
+
+/// The part that the statistics of a group and a reset have in common. [`from_body`] reads it.
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct OffsetTable<V> {
+    /// Each queue with its value.
+    pub offset_table: Vec<(QueueRef, V)>,
+}
+
+/// Reads a body with [`OffsetTable`]s, by making `[[key,value],…]` of each `{key:value,…}` first.
+pub fn from_body<T: DeserializeOwned>(body: &[u8]) -> serde_json::Result<T> {
+    // `depth` counts braces from that of a table on, and is 0 outside of tables.
+    let (mut json, mut copied, mut depth) = (Vec::with_capacity(body.len()), 0, 0_usize);
+    for (at, byte) in outside_strings(body).filter(|(_, byte)| b"{}:,".contains(byte)) {
+        let (before, after) = (body[..at].trim_ascii_end(), body[at + 1..].trim_ascii_start());
+        let is_table = before.ends_with(b"\"offsetTable\":");
+        let text;
+        (text, depth) = match (byte, depth) {
+            (b'{', 0) if is_table => (if after.starts_with(b"}") { "[" } else { "[[" }, 1),
+            (b':', 1) => (",", 1),
+            (b',', 1) => ("],[", 1),
+            (b'}', 1) => (if before.ends_with(b"{") { "]" } else { "]]" }, 0),
+            (b'{', 1..) => ("{", depth + 1),
+            (b'}', 2..) => ("}", depth - 1),
+            _ => continue,
+        };
+        json.extend(body[copied..at].iter().chain(text.as_bytes()));
+        copied = at + 1;
+    }
+    json.extend(&body[copied..]);
+    serde_json::from_slice(&json)
+}
+
+/// The bytes of JSON with their positions. Of a string, only the closing quote is left.
+fn outside_strings(json: &[u8]) -> impl Iterator<Item = (usize, u8)> {
+    let (mut in_string, mut escaped) = (false, false);
+    json.iter().copied().enumerate().filter(move |&(_, byte)| {
+        in_string ^= byte == b'"' && !escaped;
+        escaped = in_string && !escaped && byte == b'\\';
+        !in_string
+    })
 }
 
 fn by_queue<V: Serialize>(queues: &BTreeMap<QueueRef, V>) -> Vec<u8> {
