@@ -1,6 +1,7 @@
 //! [`Error`]: why a call has failed.
 
 use std::fmt;
+use std::mem::{Discriminant, discriminant};
 use std::path::PathBuf;
 
 use signpost_client::types::MissingBroker;
@@ -70,7 +71,14 @@ pub enum Error {
     },
 }
 
+/// What repeated failures have in common. Their texts may differ each time.
+pub(crate) type FailureKind = (Discriminant<Error>, Option<i32>);
+
 impl Error {
+    pub(crate) fn kind(&self) -> FailureKind {
+        (discriminant(self), self.code())
+    }
+
     pub(crate) fn malformed(address: &str, problem: impl fmt::Display) -> Self {
         Self::Malformed { address: address.to_owned(), problem: problem.to_string() }
     }

@@ -39,7 +39,7 @@ pub(crate) async fn run(options: &ConsumersArgs, format: Format) -> Result<u8, F
     }
     if let (Some(group), []) = (&options.only, &*groups) {
         return Err(Failure::failed(format!(
-            "group {group} has no member and no progress; `signpost consumers` lists those that have"
+            "group {group} has no member and no progress on any broker that has answered; `signpost consumers` lists the groups"
         )));
     }
     let all = json!({ "groups": groups.iter().map(to_json).collect::<Value>() });

@@ -19,7 +19,7 @@ use super::window::{Ticket, Window};
 use super::{Delivery, Received};
 use crate::brokers::{Brokers, QueueCalls, StartFrom};
 use crate::client::Client;
-use crate::error::Error;
+use crate::error::{Error, FailureKind};
 
 /// What the tasks of one consumer share.
 pub(super) struct Shared {
@@ -57,7 +57,12 @@ impl Shared {
         let status = |held: &Arc<HeldQueue>| {
             let (queue, progress) = (MessageQueue::clone(&held.queue), held.progress());
             let state = held.state.lock();
-            QueueStatus { queue, progress, end: state.end, problem: state.problem.clone() }
+            QueueStatus {
+                queue,
+                progress,
+                end: state.end,
+                problem: state.problem.clone().unzip().1,
+            }
         };
         self.queues().iter().map(status).collect()
     }
@@ -146,7 +151,7 @@ pub(super) struct State {
     pub(super) request: RequestToken,
     pub(super) awaited: Option<Awaited>,
     pub(super) end: Option<i64>,
-    problem: Option<String>,
+    problem: Option<(FailureKind, String)>,
     /// The master that the routes named last.
     address: Option<String>,
     is_in_inbox: bool,
@@ -253,11 +258,11 @@ impl HeldQueue {
         (state.is_current && self.is_ours(&state)).then(|| state.window.progress())
     }
 
-    /// Notes how a request has ended. Only the first of a row of failures is logged.
+    /// Notes how a request has ended. A failure is logged unless the one before it was of the same kind.
     pub(super) fn note(&self, error: Option<&Error>) {
-        let before =
-            std::mem::replace(&mut self.state.lock().problem, error.map(ToString::to_string));
-        if let (None, Some(error)) = (before, error) {
+        let problem = error.map(|error| (error.kind(), error.to_string()));
+        let (before, _) = std::mem::replace(&mut self.state.lock().problem, problem).unzip();
+        if let Some(error) = error.filter(|error| before != Some(error.kind())) {
             let (group, queue) = (&self.shared.settings.group, &self.queue);
             tracing::warn!(group, %queue, %error, "a queue cannot be consumed now: will try again");
         }
@@ -272,7 +277,8 @@ impl HeldQueue {
             state.address.clone_from(&master);
         }
         let address = if self.stop.is_cancelled() { state.address.clone() } else { master };
-        let address = address.ok_or_else(|| Error::NoRoute(format!("{queue} has no master")))?;
+        let no_master = || Error::NoRoute(format!("broker {} has no master", queue.broker_name));
+        let address = address.ok_or_else(no_master)?;
         Ok(QueueCalls { brokers: &shared.brokers, address, group: &shared.settings.group, queue })
     }
 

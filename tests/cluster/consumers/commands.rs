@@ -77,9 +77,15 @@ async fn each_broker_that_has_only_slaves_is_named() {
     cluster.signpost("consume orders").await.exits(1, &["hello", x, y]);
     cluster.signpost("consumers").await.exits(1, &[x, y]);
     cluster.signpost("explain orders").await.says(&["only stock consumers read"]);
-    for (group, said) in [("", x), ("--group g", "orders@x:0 has no master")] {
-        cluster.spawn("consume", &format!("consume orders --follow {group}")).says(said).await;
-    }
+    cluster.spawn("consume", "consume orders --follow").says(x).await;
+    let mut member = cluster.spawn("member", "consume orders --follow --group g");
+    member.says(&format!("queue=orders@x:0 error={x}")).await;
+
+    // The queue goes on failing for another reason, which is logged too.
+    let address = cluster.port().to_string();
+    let silent = Registration { address, ..registration("x", &["orders"]) };
+    client.register(&identity("x"), &silent, false).await.expect("registered");
+    member.says(&format!("queue=orders@x:0 error={}", silent.address)).await;
 }
 
 #[tokio::test]
