@@ -153,6 +153,10 @@ fn of_queues(
     } else if write_queues == 0 {
         add("no-write-queues", format!("on {broker} it has no queues to write"), None);
     }
+    if tables.ordered_queues(topic, broker) > write_queues {
+        let what = "but its ORDER_TOPIC_CONFIG has more: producers that follow that can fail";
+        add("order-config", format!("on {broker} it has {write_queues} queues, {what}"), None);
+    }
     if perm & READ == 0 {
         add("write-only", format!("on {broker} its perm is {perm}: nobody may read"), None);
     } else if read_queues < write_queues {

@@ -125,6 +125,8 @@ fn each_cause_is_named_with_its_change_also_after_a_snapshot() {
     });
     check(&["read-only a 3"], false, |scene| scene.put("a", QueueConfig { perm: 4, ..queues() }));
     check(&["write-only a -"], true, |scene| scene.put("a", QueueConfig { perm: 2, ..queues() }));
+    check(&["order-config a -"], true, |of| of.ask(put_kv("ORDER_TOPIC_CONFIG", "T", "b:1;a:17")));
+    check(&[], true, |scene| scene.ask(put_kv("ORDER_TOPIC_CONFIG", "T", "a:1;aa:99")));
     check(&["unread-queues a -"], true, |scene| {
         scene.put("a", QueueConfig { read_queues: 4, ..queues() })
     });

@@ -49,12 +49,16 @@ impl RouteTables {
     /// Whether stock producers send this topic's messages to a broker whatever permission the route shows. They do if
     /// the route's order configuration, or the mapping of a static topic, gives it a queue.
     pub(crate) fn is_pinned_to(&self, topic: &str, broker: &str, with_order_conf: bool) -> bool {
-        let conf = self.kv(ORDER_TOPIC_CONFIG, topic).filter(|_| with_order_conf);
-        let parts = conf.into_iter().flat_map(|row| row.value.split(';'));
-        let mut ordered = parts.filter_map(|part| part.split_once(':'));
         let mapping = self.queue(topic, broker).and_then(|row| row.mapping.as_ref());
-        ordered.any(|(name, queues)| name == broker && queues != "0")
+        with_order_conf && self.ordered_queues(topic, broker) > 0
             || mapping.is_some_and(|mapping| !mapping.curr_id_map.is_empty())
+    }
+
+    /// How many queues the topic's order configuration gives this broker.
+    pub(crate) fn ordered_queues(&self, topic: &str, broker: &str) -> u32 {
+        let conf = self.kv(ORDER_TOPIC_CONFIG, topic).map_or("", |row| &row.value);
+        let queues = |part: &str| part.strip_prefix(broker)?.strip_prefix(':')?.trim().parse().ok();
+        conf.split(';').filter_map(queues).max().unwrap_or(0)
     }
 
     pub(super) fn change_drain(

@@ -1,16 +1,15 @@
 //! One change of a topic: first the routes, in one log entry, then its brokers. What a broker does not confirm is
 //! remembered, and the caller is told.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use signpost_api::TopicPut;
-use signpost_remoting::message::has_legal_characters;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::holders::{Reach, away, holders};
+use super::holders::{Reach, holders, told_of_deletion};
 use super::locked::LockedTopic;
 use super::pending::{self, Todo, Todos};
 use super::settings::config_of;
@@ -166,21 +165,8 @@ impl LockedTopic<'_> {
         tables: &RouteTables,
     ) -> Result<TopicChanged, ServiceError> {
         let topic = self.topic;
-        let mut names = holders(tables, topic);
-        if !has_legal_characters(topic) {
-            // Request 217 can route such a name to a broker that cannot have it, and would never confirm its deletion.
-            names.retain(|name| {
-                tables.registrations_of(name).any(|live| live.content.get(topic).is_some())
-            });
-        }
-        // An absent broker that only waits for an earlier deletion needs no second one.
-        let is_concerned = |name: &&BrokerName| {
-            tables.live_master(name).is_some() || self.left[*name].put.is_some()
-        };
-        names.extend(self.left.keys().filter(is_concerned).cloned());
+        let (names, away) = told_of_deletion(tables, topic, &self.left);
         let reaches = self.reaches(tables, names.iter().collect()).await;
-        let mut away = if names.is_empty() { BTreeSet::new() } else { away(tables) };
-        away.retain(|name| !names.contains(name));
         // One of these may come back before the deletion is remembered for it.
         away.iter().for_each(|name| self.set_override(name, TopicOverride::IgnoredIfCallable));
         // Until a broker has confirmed the deletion, the topic is ignored in its registrations. That is not so for

@@ -8,8 +8,10 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use signpost_remoting::message::has_legal_characters;
 use tokio::time::Instant;
 
+use super::pending::Todos;
 use crate::liveness::address::socket_of;
 use crate::liveness::evidence::Probe;
 use crate::routes::command::{BrokerKey, BrokerName, Protocol, Topic};
@@ -35,7 +37,7 @@ pub(super) enum Reach {
 }
 
 /// The brokers that may have this topic: those in its route, and those that have registered it.
-pub(crate) fn holders(tables: &RouteTables, topic: &Topic) -> BTreeSet<BrokerName> {
+pub(super) fn holders(tables: &RouteTables, topic: &Topic) -> BTreeSet<BrokerName> {
     let row = tables.topic(topic);
     let routed = row.into_iter().flat_map(|row| &row.queues).map(|(name, _)| name.to_string());
     let lists = tables.registrations().filter(|live| live.content.get(topic).is_some());
@@ -62,10 +64,27 @@ pub(crate) fn routed_brokers(
         .partition(|name| tables.live_master(name).is_some_and(|master| keeps(master)))
 }
 
-/// The names of the last [`AWAY_MAX`] masters that have left and not returned.
-pub(super) fn away(tables: &RouteTables) -> BTreeSet<BrokerName> {
-    let gone = tables.gone_masters().filter(|name| tables.live_master(name).is_none());
-    gone.take(AWAY_MAX).cloned().collect()
+/// The brokers that a deletion is for: those that may have the topic or wait for a change of it, and the last
+/// [`AWAY_MAX`] masters that have left. Nobody knows which topics the latter have.
+pub(crate) fn told_of_deletion(
+    tables: &RouteTables,
+    topic: &Topic,
+    pending: &Todos,
+) -> (BTreeSet<BrokerName>, BTreeSet<BrokerName>) {
+    let mut names = holders(tables, topic);
+    if !has_legal_characters(topic) {
+        // Request 217 can route such a name to a broker that cannot have it, and would never confirm its deletion.
+        names.retain(|name| {
+            tables.registrations_of(name).any(|live| live.content.get(topic).is_some())
+        });
+    }
+    let is_away = |name: &&BrokerName| tables.live_master(name).is_none();
+    // An absent broker that only waits for an earlier deletion needs no second one.
+    let waiting = pending.keys().filter(|name| !is_away(name) || pending[*name].put.is_some());
+    names.extend(waiting.cloned());
+    let away = tables.gone_masters().filter(is_away).take(AWAY_MAX);
+    let away = away.filter(|name| !names.is_empty() && !names.contains(*name)).cloned().collect();
+    (names, away)
 }
 
 impl NameService {

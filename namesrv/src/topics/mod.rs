@@ -31,7 +31,7 @@ mod settings;
 pub(crate) mod system;
 mod worker;
 
-pub(crate) use self::holders::{holders, routed_brokers};
+pub(crate) use self::holders::{routed_brokers, told_of_deletion};
 pub(crate) use self::settings::{changed as changed_queues, queues_of};
 pub(crate) use self::system::is_of_brokers;
 

@@ -190,7 +190,7 @@ impl ServiceCall {
                 let (is_deleted, missing) = (*change == TopicChange::Delete, &changed.missing);
                 let notice = html! {
                     div.note.good[missing.is_empty()].warn[!missing.is_empty()] {
-                        @if is_deleted && changed.changed == 0 {
+                        @if is_deleted && changed.changed == 0 && missing.is_empty() {
                             (name(topic)) " had no route. If a broker that is away has it, delete it again when that broker is back."
                         } @else {
                             (name(topic)) @if is_deleted { " is deleted" } @else { " is saved" } ", at index " (changed.index) "."

@@ -21,7 +21,7 @@ use crate::log::Status;
 use crate::routes::RouteTables;
 use crate::routes::command::QueueConfig;
 use crate::service::refuse_unsafe_drain;
-use crate::topics::{changed_queues, holders, system};
+use crate::topics::{changed_queues, pending, system, told_of_deletion};
 
 pub(super) const TOPIC_FIELDS: &[&str] =
     &["topic", "cluster", "brokers", "read", "write", "perm", "order"];
@@ -116,6 +116,9 @@ pub(super) fn put_topic(fields: &Fields, tables: &RouteTables) -> Checked<Plan> 
         @if after.iter().any(hides_messages) {
             p.note.warn { "Consumers will not read all queues that producers write, or have written: messages there stay unread." }
         }
+        @if after.iter().any(|(broker, new)| tables.ordered_queues(topic, broker) > new.write_queues) {
+            p.note.warn { "The topic's ORDER_TOPIC_CONFIG has more queues. Change it first, or sends of producers that follow it can fail." }
+        }
     };
     let call =
         ServiceCall::ChangeTopic { topic: topic.to_owned(), change: TopicChange::Put(changes) };
@@ -157,15 +160,16 @@ pub(super) fn delete_topic(fields: &Fields, tables: &RouteTables) -> Checked<Pla
     let topic = fields.text("topic").to_owned();
     names::registered("topic", &topic)?;
     system::refuse(tables, &topic)?;
-    let brokers = holders(tables, &topic);
+    let (brokers, away) = told_of_deletion(tables, &topic, &pending::of_topic(tables, &topic));
     let preview = html! {
         @if brokers.is_empty() {
-            p { "No registered broker has " b { bdi { (topic) } } ", so no route will change." }
+            p { "No registered broker has " b { bdi { (topic) } } ", so no message will be deleted." }
         } @else {
             p {
                 b { bdi { (topic) } } " will lose its route, and will be deleted on " (counted(brokers.len(), "broker"))
                 ": " (some_names(brokers.iter(), ROWS)) "."
             }
+            @if !away.is_empty() { p { "Absent brokers delete it when they return: " (some_names(away.iter(), ROWS)) "." } }
             p.note.bad { "Its messages are deleted with it. This cannot be undone." }
         }
     };

@@ -46,6 +46,16 @@ async fn nothing_is_done_that_the_preview_has_not_shown() {
     let preview = scene.preview(&admin, DeleteTopic, &[("topic", "unknown")]).await;
     let done = scene.confirm(&admin, DeleteTopic, &preview).await;
     scene.get(&admin, done.header("location")).await.says(200, &["unknown had no route"]);
+
+    // `new` has no route without its brokers, but they still wait for its creation.
+    for (broker, topic, said) in [
+        ("broker-a", "orders", "when they return: broker-a"),
+        ("broker-b", "new", "deleted on 3 brokers"),
+        ("broker-c", "new", "cannot be undone"),
+    ] {
+        scene.log.apply(unregistration(master(broker)));
+        scene.preview(&admin, DeleteTopic, &[("topic", topic)]).await.says(200, &[said]);
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -58,6 +68,8 @@ async fn a_change_keeps_what_it_does_not_name_and_warns_of_unread_queues() {
         .says(200, &["changed on 1 broker", "16 to write, 16 to read", "32 to write, 32 to read"]);
     assert!(!preview.text.contains("stay unread"));
     scene.confirm(&admin, PutTopic, &preview).await;
+    scene.call("PUT /v1/kv/ORDER_TOPIC_CONFIG/orders", json!({"value": "broker-a:33"})).await;
+    scene.preview(&admin, PutTopic, &fields).await.says(200, &["CONFIG has more queues"]);
     let route = scene.call("GET /v1/routes/orders", json!({})).await;
     assert_eq!([0, 1].map(|at| route["queueDatas"][at]["readQueueNums"].clone()), [32, 16]);
     let fewer = [("topic", "orders"), ("write", "2"), ("read", "2")];

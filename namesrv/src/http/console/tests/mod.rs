@@ -19,7 +19,7 @@ use super::parts::url;
 use super::{ConsoleAction, LOGIN, PATHS, Target};
 use crate::access::token_hash;
 use crate::alarms::NAME_IN_TWO_CLUSTERS;
-use crate::fake_log::{FakeLog, registration};
+use crate::fake_log::{FakeLog, master, registration, unregistration};
 use crate::http::{AdminToken, HttpApi, router};
 use crate::routes::command::{Register, RouteCommand};
 use crate::service::NameService;
