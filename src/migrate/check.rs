@@ -3,6 +3,7 @@
 //! The replicas are asked over RocketMQ's protocol, too, because that is what clients will be answered by.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -55,16 +56,8 @@ pub(super) async fn run(
     };
     let stock = server::stock_servers(option, given, options.stock, target)?;
     let namespaces = kv_file::namespaces(&options.namespaces)?;
-    let replicas = replicas(options, target).await?;
-    // Compared with itself, Signpost would always be ready.
-    let peers = join_all(stock.iter().chain(&replicas).map(NameServer::peer)).await;
-    let (of_stock, own) = peers.split_at(stock.len());
-    if let Some(at) = of_stock.iter().position(|peer| peer.is_some() && own.contains(peer)) {
-        return Err(Failure::usage(format!(
-            "--{option} {}: this is one of Signpost's own replicas; name only the stock name servers",
-            stock[at].address
-        )));
-    }
+    let replicas =
+        replicas_beside(&stock, option, options.signing_key_file.as_deref(), target).await?;
     let servers: Vec<_> = stock.into_iter().chain(replicas).collect();
 
     let (states, differences) = survey(&servers, source, &namespaces).await;
@@ -79,9 +72,15 @@ pub(super) async fn run(
     Ok(if report.ready { OK } else { FAILED })
 }
 
-/// The replicas, at the addresses that they announce for stock programs.
-async fn replicas(options: &MigrateCheck, target: &Target) -> Result<Vec<NameServer>, Failure> {
-    let key = key_file::read_signer(options.signing_key_file.as_deref())?;
+/// The replicas, at the addresses that they announce for stock programs. It fails if one of the `stock` servers, which
+/// `option` names, is a replica: a comparison or a copy would then succeed and mean nothing.
+pub(super) async fn replicas_beside(
+    stock: &[NameServer],
+    option: &str,
+    key_file: Option<&Path>,
+    target: &Target,
+) -> Result<Vec<NameServer>, Failure> {
+    let key = key_file::read_signer(key_file)?;
     let keys = target.tls().load().map_err(Failure::usage)?.filter(TlsKeys::can_verify);
     let tls = keys.map(|keys| TlsClient::new(keys, ServerCheck::Host));
     let client = server::client(tls).signing_with(key);
@@ -92,7 +91,17 @@ async fn replicas(options: &MigrateCheck, target: &Target) -> Result<Vec<NameSer
     let members = cluster.cluster_status().await?.value.members;
     let addresses = members.into_iter().map(|member| member.remoting);
     let known = addresses.filter(|address| !address.is_empty());
-    Ok(known.map(|at| NameServer::new(at, Side::Signpost, &client, target.timeout)).collect())
+    let replicas: Vec<_> =
+        known.map(|at| NameServer::new(at, Side::Signpost, &client, target.timeout)).collect();
+    let peers = join_all(stock.iter().chain(&replicas).map(NameServer::peer)).await;
+    let (of_stock, own) = peers.split_at(stock.len());
+    if let Some(at) = of_stock.iter().position(|peer| peer.is_some() && own.contains(peer)) {
+        return Err(Failure::usage(format!(
+            "--{option} {}: this is one of Signpost's own replicas; name only the stock name servers",
+            stock[at].address
+        )));
+    }
+    Ok(replicas)
 }
 
 /// How the servers stand, and what differs at every look.

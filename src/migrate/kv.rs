@@ -8,7 +8,7 @@ use serde::Serialize;
 use signpost_client::{Client, ReadMode};
 
 use super::kv_file::{self, KvConfig};
-use super::{ExportKv, ImportKv, Writing, excerpt, printable, server, shortened};
+use super::{ExportKv, ImportKv, Writing, check, excerpt, printable, server, shortened};
 use crate::cli::target::Target;
 use crate::failure::{FAILED, Failure, OK, about};
 use crate::output::{self, Format, Table};
@@ -193,7 +193,8 @@ pub(super) async fn export(
     if let Some(file) = &options.out {
         let plan = CopyPlan::new(&file.display().to_string(), &wanted, &KvConfig::new(), how);
         let outcome = Outcome::new(&wanted, vec![plan], how);
-        if !how.dry_run {
+        // An existing file is refused without a write, in a dry run too.
+        if !how.dry_run || file.exists() {
             // With an empty ORDER_TOPIC_CONFIG, brokers of 4.9 would mark all their topics as not ordered.
             let mut filled = wanted.clone();
             filled.retain(|_, values| !values.is_empty());
@@ -202,6 +203,7 @@ pub(super) async fn export(
         return outcome.tell(format);
     }
 
+    check::replicas_beside(&servers, "to", None, target).await?;
     let mut plans = Vec::new();
     for server in &servers {
         let mut existing = KvConfig::new();

@@ -138,7 +138,7 @@ impl Report {
             steps.push(
                 "Wait 30 s, in which all brokers register again. If routes still differ, repeat on both \
                  sides what was done on one only: `mqadmin deleteTopic`, `wipeWritePerm`, `addWritePerm`, or \
-                 `deleteKvConfig` for an order configuration."
+                 `deleteKvConfig` for an order configuration. A `signpost drain` and Signpost's own brokers differ too."
                     .to_owned(),
             );
         }

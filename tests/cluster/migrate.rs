@@ -151,6 +151,7 @@ async fn wrong_addresses_are_named() {
         ("check --from old1".to_owned(), 64, "--from old1: expected host:port"),
         ("check --to ;".to_owned(), 64, "--to names no name server"),
         (format!("check --from localhost:{}", own.port()), 64, "Signpost's own replicas"),
+        (format!("kv-back --to {own}"), 64, "Signpost's own replicas"),
         ("kv-back".to_owned(), 64, "either --to"),
     ] {
         cluster.migrate(&words).await.exits(code, &[said]);

@@ -65,6 +65,7 @@ async fn the_way_back_leads_to_all_name_servers_or_to_a_new_file() {
     cluster.signpost(&out).await.ok();
     ours.put_kv(ORDER, "orders", "a:4", None).await.unwrap();
     cluster.signpost(&out).await.says(&["is not overwritten"]);
+    cluster.signpost(&format!("{out} --dry-run")).await.exits(1, &["is not overwritten"]);
     let expected = r#"{"configTable":{"own":{"k":"gr\u00f6\u00dfe"}}}"#;
     assert_eq!(fs::read_to_string(&file).unwrap().trim(), expected);
 
