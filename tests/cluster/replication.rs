@@ -138,11 +138,15 @@ async fn topics_groups_offsets_and_delayed_messages_go_along() {
     insist(&client, master.address, call(request::UPDATE_CONSUMER_OFFSET)).await;
     let query = || done(&client, slave.address, call(request::QUERY_CONSUMER_OFFSET));
     until_seen("the slave has the offset", query, |seen| seen.ext.get("offset") == Some("1")).await;
+    let deletion = |topic| command(request::DELETE_TOPIC_IN_BROKER, &[("topic", topic)]);
+    for (topic, is_ok) in [("%RETRY%g", true), ("%DLQ%g", true), ("deleted", false)] {
+        assert_eq!(done(&client, slave.address, deletion(topic)).await.is_ok(), is_ok, "{topic}");
+    }
     let reset = [("group", "g"), ("topic", TOPIC), ("timestamp", "0"), ("isForce", "true")];
     let strict = r#"{"groupName":"strict","retryMaxTimes":2}"#;
     for change in [
         send(TOPIC, "DELAY\u{1}1\u{2}", "delayed"),
-        command(request::DELETE_TOPIC_IN_BROKER, &[("topic", "deleted")]),
+        deletion("deleted"),
         command(request::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP, &[]).with_body(strict),
         update_topic("empty", 7, 7, 6),
         command(request::INVOKE_BROKER_TO_RESET_OFFSET, &reset),

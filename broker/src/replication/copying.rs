@@ -119,11 +119,8 @@ impl<'a> MasterLink<'a> {
         store.truncate(self.offset, &self.epochs).await.map_err(io::Error::other)?;
         let cut = own.end - end.unwrap_or(own.start);
         if cut > 0 && own.has_messages {
-            tracing::warn!(
-                at = end,
-                bytes = cut,
-                "cut the part of the log that the master does not have"
-            );
+            let why = if end.is_some() { "does not have" } else { "has removed as old" };
+            tracing::warn!(at = end, bytes = cut, "cut the part of the log that the master {why}");
             self.replication.truncated_bytes.fetch_add(cut, Ordering::Relaxed);
         }
         let forgotten = self.service.deletions.forget_from(end.unwrap_or(0)).await;

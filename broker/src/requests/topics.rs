@@ -9,7 +9,7 @@ use signpost_remoting::body::consumers::GroupList;
 use signpost_remoting::body::stats::{QueueOffsets, topic_stats_and_rate};
 use signpost_remoting::body::{self, QueueRef, TopicList};
 use signpost_remoting::broker::{CreateTopicHeader, TopicAttributesHeader, TopicHeader};
-use signpost_remoting::message::QUEUES_MAX;
+use signpost_remoting::message::{DEAD_LETTER_PREFIX, QUEUES_MAX, RETRY_PREFIX};
 use signpost_remoting::{RemotingCommand, perm, response};
 use tokio::time::Instant;
 
@@ -128,6 +128,12 @@ impl Service {
         let position = LogPosition::of(&request.ext)?;
         if position.is_none() {
             names::check_topic(&name)?;
+            // `mqadmin deleteSubGroup` asks all members, and stops at a refusal. A slave follows its master's log.
+            if self.is_slave()
+                && (name.starts_with(RETRY_PREFIX) || name.starts_with(DEAD_LETTER_PREFIX))
+            {
+                return Ok(done());
+            }
         }
         self.may_change()?;
         self.drop_topic(&name, position, Instant::now() + LISTED_WITHIN).await?;
