@@ -4,7 +4,7 @@ use signpost_local::http;
 use signpost_remoting::response;
 use signpost_testkit::assert_contains;
 
-use crate::support::{Asked, SOON, Stage, topic_fields as topic};
+use crate::support::{SOON, Stage, Tables, topic_fields as topic};
 
 #[tokio::test]
 async fn topics_are_made_changed_shown_and_deleted_and_the_name_cluster_knows() {
@@ -36,8 +36,8 @@ async fn topics_are_made_changed_shown_and_deleted_and_the_name_cluster_knows() 
     assert_eq!(operator.call(351, &[("topic", "Made")]).await.code, 17);
     assert_eq!(operator.pull("Made", 2, 0).await.code, 17);
     assert_eq!(operator.call(215, &[("topic", "Made")]).await.code, 0, "it is gone");
-    let is_told = |asked: &Asked| {
-        let told: Vec<_> = asked.patches.iter().filter_map(|one| one.topics.get("Made")).collect();
+    let is_told = |tables: &Tables| {
+        let told: Vec<_> = tables.patches.iter().filter_map(|one| one.topics.get("Made")).collect();
         told.last() == Some(&&None) && told.len() >= 2
     };
     stage.names.until("told of it all", is_told).await;

@@ -7,7 +7,7 @@ use signpost_remoting::RemotingCommand;
 use signpost_remoting::body::consumers::ConsumerIds;
 use signpost_testkit::requests::command;
 
-use crate::support::{Asked, Peer, Stage, soon, text};
+use crate::support::{Peer, Stage, Tables, soon, text};
 
 async fn ids(consumer: &Peer) -> Vec<String> {
     let answer = consumer.show(38, &[("consumerGroup", &consumer.group)]).await;
@@ -51,7 +51,7 @@ async fn members_are_told_when_others_come_leave_and_break_off() {
     assert_eq!(one.pushed(), 6, "the group wants no notices");
     // The group's retry topic has been made, and the name cluster knows it.
     let retry =
-        |asked: &Asked| asked.patches.iter().any(|patch| patch.topics.contains_key("%RETRY%g"));
+        |tables: &Tables| tables.patches.iter().any(|patch| patch.topics.contains_key("%RETRY%g"));
     stage.names.until("retry topic", retry).await;
 }
 

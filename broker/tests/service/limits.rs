@@ -49,7 +49,7 @@ async fn sends_beyond_the_bound_are_busy_and_what_was_acknowledged_is_there() {
 #[tokio::test]
 async fn sends_that_wait_for_their_topic_are_bounded_too() {
     let stage = Stage::start(&["--pending-max=96KiB"]).await;
-    stage.names.asked.lock().is_read_only = true;
+    stage.names.tables().is_read_only = true;
     let (producer, body) = (stage.producer(), "x".repeat(15_000));
     let answers = join_all((0..20).map(|_| producer.send("New", 0, &body))).await;
     let remarks = answers.iter().filter_map(|answer| answer.remark.as_ref());

@@ -5,12 +5,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use axum::http::Method;
 use signpost_broker::{Broker, Exit};
 use signpost_client::tls::PortSecurity;
 use signpost_client::types::TopicConfig;
 use signpost_client::{Client, Dial, Dialing, Options};
 use signpost_remoting::response;
-use signpost_testkit::wait::{PATIENCE, until_seen};
+use signpost_testkit::assert_contains;
+use signpost_testkit::wait::{PATIENCE, until_seen, until_true};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
@@ -19,34 +21,35 @@ use crate::support::{Names, Peer, SOON, Stage, config, know, start};
 #[tokio::test]
 async fn it_registers_once_renews_patches_and_unregisters() {
     let stage = Stage::start(&[]).await;
-    stage.names.until("three heartbeats", |asked| asked.heartbeats >= 3).await;
-    let asked = stage.names.asked.lock().clone();
-    let [registration] = &asked.registrations[..] else { panic!("registered more than once") };
+    let heartbeats = || stage.names.fake.count(&Method::POST, "/heartbeat");
+    until_true("three heartbeats", || heartbeats() >= 3).await;
+    let registrations = stage.names.tables().registrations.clone();
+    let [registration] = &registrations[..] else { panic!("registered more than once") };
     assert_eq!(registration.address, stage.broker.addr().to_string());
     let topics: Vec<_> = registration.topics.keys().map(String::as_str).collect();
     assert!(topics.contains(&"TBW102") && topics.contains(&"broker-a"), "{topics:?}");
     assert_eq!(registration.topics["TBW102"].perm, 7);
     assert_eq!(registration.data_version.unwrap().counter, 1);
     stage.producer().store("Fresh", 1, &["x"]).await;
-    stage.names.until("a patch", |asked| !asked.patches.is_empty()).await;
-    let asked = stage.names.asked.lock().clone();
+    stage.names.until("a patch", |tables| !tables.patches.is_empty()).await;
+    let patch = stage.names.tables().patches[0].clone();
     let expected =
         TopicConfig { read_queue_nums: 4, write_queue_nums: 4, ..TopicConfig::default() };
-    assert_eq!(asked.patches[0].topics["Fresh"], Some(expected));
-    assert_eq!(asked.patches[0].data_version.unwrap().counter, 2);
+    assert_eq!(patch.topics["Fresh"], Some(expected));
+    assert_eq!(patch.data_version.unwrap().counter, 2);
     let Stage { names, broker, directory, .. } = stage;
-    let incarnation = names.asked.lock().registrations[0].incarnation.expect("it has one");
+    let incarnation = names.tables().registrations[0].incarnation.expect("it has one");
     assert_eq!(broker.shutdown().await, Exit::Stopped { unregistered: true });
-    let asked = names.asked.lock().clone();
-    let [gone] = &asked.unregisters[..] else { panic!("{:?}", asked.unregisters) };
-    assert!(gone.starts_with("/v1/brokers/DefaultCluster/broker-a/0?"), "{gone}");
-    assert!(gone.contains(&format!("incarnation={incarnation}")) && gone.contains("epoch=7"));
-    assert_eq!(asked.registrations.len(), 1);
+    let unregisters = names.fake.seen(&Method::DELETE, "");
+    let [gone] = &unregisters[..] else { panic!("{unregisters:?}") };
+    assert_eq!(gone.path, "/v1/brokers/DefaultCluster/broker-a/0");
+    assert_contains(&gone.query, &[&format!("incarnation={incarnation}"), "epoch=7"]);
+    assert_eq!(names.fake.count(&Method::PUT, ""), 1);
 
     // The next process is above it, and knows the topic.
     let stage = Stage::start_on(names, directory, &[]).await;
     stage.names.until_registered(2).await;
-    let next = stage.names.asked.lock().registrations[1].clone();
+    let next = stage.names.tables().registrations[1].clone();
     assert!(next.incarnation > Some(incarnation) && next.topics.contains_key("Fresh"));
 }
 
@@ -54,12 +57,12 @@ async fn it_registers_once_renews_patches_and_unregisters() {
 async fn when_superseded_it_stops_serving_and_says_why() {
     let Stage { names, mut broker, directory: _directory, .. } = Stage::start(&[]).await;
     names.until_registered(1).await;
-    names.asked.lock().is_superseded = true;
+    names.tables().supersede();
     let exit = timeout(SOON, broker.ended()).await.unwrap();
     assert_eq!(exit, Exit::Superseded);
     assert!(exit.to_string().contains("higher incarnation"), "{exit}");
     assert!(TcpStream::connect(broker.addr()).await.is_err(), "still listening");
-    assert!(names.asked.lock().unregisters.is_empty(), "it is not ours to take out");
+    assert_eq!(names.fake.count(&Method::DELETE, ""), 0, "it is not ours to take out");
 }
 
 /// The name was last held by a broker on another disk, whose clock was far ahead.
@@ -67,12 +70,12 @@ async fn when_superseded_it_stops_serving_and_says_why() {
 async fn a_new_disk_registers_above_the_highest_incarnation_and_keeps_it() {
     let (names, directory) = (Names::start().await, tempfile::tempdir().unwrap());
     let highest = 1 << 50;
-    names.asked.lock().highest_incarnation = highest;
+    names.tables().highest = (highest, 3);
     let config = config(&names.url, directory.path(), &[]);
     for turn in 1..3 {
         let broker = start(&config).await;
         names.until_registered(turn).await;
-        let registered = names.asked.lock().registrations[turn - 1].incarnation;
+        let registered = names.tables().registrations[turn - 1].incarnation;
         assert_eq!(registered, Some(highest + turn as u64));
         assert!(broker.shutdown().await.is_clean());
     }
@@ -93,7 +96,7 @@ async fn without_any_name_replica_it_serves_what_it_knows_and_registers_when_one
     let names = Names::start_on(port.listen(128).unwrap());
     let send = || async { Ok::<_, ()>(producer.send("Fresh", 0, "x").await) };
     until_seen("a new topic is taken", send, |answer| answer.code == 0).await;
-    names.until("registered", |asked| asked.registered.contains_key("Fresh")).await;
+    names.until("registered", |tables| tables.topics().contains_key("Fresh")).await;
 }
 
 #[tokio::test]

@@ -68,7 +68,7 @@ async fn a_one_way_send_is_stored_though_its_sender_hangs_up_at_once() {
     stream.write_all(&frames(&[request])).await.unwrap();
     drop(stream);
     // Its topic is created first, and the name cluster is told; by then the request has been read.
-    stage.names.until("topic created", |asked| !asked.patches.is_empty()).await;
+    stage.names.until("topic created", |tables| !tables.patches.is_empty()).await;
     let bodies: Vec<_> = stage.stop().await.into_iter().map(|message| message.body).collect();
     assert_eq!(bodies, ["first"]);
 }

@@ -3,15 +3,16 @@
 use std::io::Write as _;
 use std::path::PathBuf;
 
+use axum::http::Method;
 use futures_util::future::join_all;
 use serde_json::json;
 use signpost_remoting::send::SendHeader;
 use signpost_remoting::{RemotingCommand, response};
 use signpost_testkit::assert_contains;
 use signpost_testkit::requests::{command, frames, send};
-use signpost_testkit::wait::until_seen;
+use signpost_testkit::wait::{until_seen, until_true};
 
-use crate::support::{Asked, Names, Stage, header, soon, topic_fields};
+use crate::support::{Names, Stage, Tables, header, soon, topic_fields};
 
 /// The pending changes of a name cluster that has deleted the topic `T` at index 5.
 const DELETE_T: &str = r#"{"values":{"T":"{\"broker-a\":{\"delete\":5,\"away\":true}}"}}"#;
@@ -36,11 +37,11 @@ async fn a_deleted_topic_stays_deleted_and_one_made_anew_begins_empty() {
     }
     let stage = stage.restart(&[]).await;
     stage.names.until_registered(2).await;
-    assert!(!stage.names.asked.lock().registrations[1].topics.contains_key("T"));
+    assert!(!stage.names.tables().registrations[1].topics.contains_key("T"));
 
     // A message makes it anew: the name cluster has it before the sender is answered.
     stage.producer().store("T", 0, &["new"]).await;
-    assert!(stage.names.asked.lock().registered.contains_key("T"));
+    assert!(stage.names.tables().topics().contains_key("T"));
     assert_eq!(stage.consumer(&["T"]).await.pull("T", 0, 0).await.bodies(), ["new"]);
 }
 
@@ -85,8 +86,8 @@ async fn a_change_that_arrives_late_changes_nothing() {
 #[tokio::test]
 async fn without_automatic_creation_only_operators_create_topics() {
     let stage = Stage::start(&["--auto-create-topics=false"]).await;
-    stage.names.until("registered", |asked| !asked.registrations.is_empty()).await;
-    let registered = stage.names.asked.lock().registrations[0].topics.clone();
+    stage.names.until("registered", |tables| !tables.registrations.is_empty()).await;
+    let registered = stage.names.tables().registrations[0].topics.clone();
     assert!(!registered.contains_key("TBW102"), "nobody is routed here for new topics");
     let producer = stage.producer();
     for default in ["TBW102", "DefaultCluster", "broker-a", ""] {
@@ -110,7 +111,7 @@ async fn without_automatic_creation_only_operators_create_topics() {
 async fn queues_beyond_the_known_ones_are_asked_for_before_a_message_is_refused() {
     let stage = Stage::start_knowing(Names::start().await, &["T"], &[]).await;
     let producer = stage.producer();
-    stage.names.until("registered", |asked| !asked.registrations.is_empty()).await;
+    stage.names.until("registered", |tables| !tables.registrations.is_empty()).await;
     // The name cluster has four queues, too.
     assert_eq!(producer.send("T", 4, "too early").await.code, 1);
     for queues in [8, 12, 16] {
@@ -126,7 +127,7 @@ async fn queues_beyond_the_known_ones_are_asked_for_before_a_message_is_refused(
 #[tokio::test]
 async fn a_route_that_is_read_only_does_not_take_the_write_permission_for_good() {
     let stage = Stage::start_knowing(Names::start().await, &["T"], &[]).await;
-    stage.names.until("registered", |asked| !asked.registrations.is_empty()).await;
+    stage.names.until("registered", |tables| !tables.registrations.is_empty()).await;
     stage.names.set_route("T", &route(8, 4));
     stage.producer().store("T", 7, &["x"]).await;
     for (perm, code) in [(4, response::NO_PERMISSION), (6, 0)] {
@@ -143,8 +144,8 @@ async fn a_send_to_a_former_queue_does_not_undo_an_operator_s_change() {
     assert_eq!(operator.call(17, &topic_fields("T", "8", "6")).await.code, 0);
     stage.producer().store("T", 7, &["x"]).await;
     let has_queues = |queues| {
-        move |asked: &Asked| {
-            asked.registered.get("T").is_some_and(|topic| topic.write_queue_nums == queues)
+        move |tables: &Tables| {
+            tables.topics().get("T").is_some_and(|topic| topic.write_queue_nums == queues)
         }
     };
     stage.names.until("eight queues are registered", has_queues(8)).await;
@@ -152,15 +153,15 @@ async fn a_send_to_a_former_queue_does_not_undo_an_operator_s_change() {
     stage.names.set_route("T", &route(12, 6));
     stage.producer().store("T", 11, &["x"]).await;
     stage.names.until("twelve queues are registered", has_queues(12)).await;
-    stage.names.asked.lock().routes.clear();
-    stage.names.asked.lock().is_read_only = true;
+    stage.names.tables().put_route("T", None);
+    stage.names.tables().is_read_only = true;
     assert_eq!(operator.call(17, &topic_fields("T", "4", "6")).await.code, 0);
     assert_eq!(stage.producer().send("T", 7, "x").await.code, response::SYSTEM_ERROR);
     // The next process has not registered yet.
     let stage = stage.crash().await;
     assert_eq!(stage.producer().send("T", 7, "x").await.code, response::SYSTEM_ERROR);
     stage.producer().store("T", 3, &["x"]).await;
-    stage.names.asked.lock().is_read_only = false;
+    stage.names.tables().is_read_only = false;
     stage.names.until("four queues are registered", has_queues(4)).await;
     assert_eq!(stage.producer().send("T", 7, "x").await.code, response::SYSTEM_ERROR);
 }
@@ -175,7 +176,7 @@ async fn a_send_does_not_bring_back_a_topic_that_an_operator_has_deleted() {
         let operator = stage.client("c");
         assert_eq!(operator.call(17, &topic_fields("T", "2", "6")).await.code, 0);
         stage.producer().store("T", 1, &["x"]).await;
-        stage.names.asked.lock().is_read_only = true;
+        stage.names.tables().is_read_only = true;
         assert_eq!(operator.call(215, &[("topic", "T")]).await.code, 0);
         assert_eq!(stage.producer().send("T", 1, "x").await.code, code);
         // The registration of the former process still has the topic.
@@ -194,7 +195,7 @@ async fn a_message_for_a_new_topic_waits_until_the_name_cluster_has_it() {
     let refused = producer.send("T", 0, "x").await;
     assert_eq!(refused.code, response::SERVICE_NOT_AVAILABLE, "{refused:?}");
     assert_contains(&refused.remark.unwrap(), &["nobody would find the message"]);
-    stage.names.asked.lock().routes.clear();
+    stage.names.tables().put_route("T", None);
     producer.store("T", 0, &["x"]).await;
 }
 
@@ -203,22 +204,22 @@ async fn a_message_for_a_new_topic_waits_until_the_name_cluster_has_it() {
 async fn a_new_topic_that_the_name_cluster_has_missed_is_reported_again() {
     let stage = Stage::start(&[]).await;
     stage.names.until_registered(1).await;
-    stage.names.asked.lock().ignored_patches = 1;
+    stage.names.tables().ignored_patches = 1;
     let operator = stage.client("c");
     assert_eq!(operator.call(17, &topic_fields("T", "4", "6")).await.code, 0);
-    stage.names.until("it has the topic", |asked| asked.registered.contains_key("T")).await;
+    stage.names.until("it has the topic", |tables| tables.topics().contains_key("T")).await;
 }
 
 /// Its registration brings the topic back into the routes, if replicas cannot call it.
 #[tokio::test]
 async fn a_topic_that_was_deleted_while_the_broker_was_away_takes_no_message() {
     let names = Names::start().await;
-    names.set_route("SIGNPOST_PENDING_TOPICS", DELETE_T);
+    names.tables().pending_topics = Some(DELETE_T.to_owned());
     let stage = Stage::start_knowing(names, &["T", "U"], &["--auto-create-topics=false"]).await;
     let producer = stage.producer();
     assert_eq!(producer.send("T", 0, "would be deleted").await.code, response::TOPIC_NOT_EXIST);
     producer.store("U", 0, &["stays"]).await;
-    let is_gone = |asked: &Asked| !asked.registered.contains_key("T");
+    let is_gone = |tables: &Tables| !tables.topics().contains_key("T");
     stage.names.until("the topic has left the routes", is_gone).await;
     assert_eq!(producer.send("T", 0, "by an old route").await.code, response::TOPIC_NOT_EXIST);
 }
@@ -226,15 +227,20 @@ async fn a_topic_that_was_deleted_while_the_broker_was_away_takes_no_message() {
 #[tokio::test]
 async fn a_registered_broker_takes_no_message_before_it_knows_which_topics_were_deleted() {
     let names = Names::start().await;
-    names.set_route("SIGNPOST_PENDING_TOPICS", DELETE_T);
-    names.asked.lock().fails_key_reads = true;
-    names.asked.lock().lease_ttl_ms = Some(60_000);
+    names.tables().pending_topics = Some(DELETE_T.to_owned());
+    names.tables().fails_key_reads = true;
+    names.tables().lease_ttl_ms = Some(60_000);
     let stage = Stage::start_knowing(names, &["T", "U"], &["--auto-create-topics=false"]).await;
-    stage.names.until("it has asked for changes", |asked| asked.failed_key_reads > 0).await;
+    let has_asked = || {
+        let log = stage.names.fake.state().log.clone();
+        let mut since_registration = log.iter().skip_while(|seen| seen.method != Method::PUT);
+        since_registration.any(|seen| seen.path.starts_with("/v1/kv/"))
+    };
+    until_true("it has asked for changes", has_asked).await;
     let producer = stage.producer();
     let refused = producer.send("T", 0, "would be deleted").await;
     assert_eq!(refused.code, response::SERVICE_NOT_AVAILABLE, "{refused:?}");
-    stage.names.asked.lock().fails_key_reads = false;
+    stage.names.tables().fails_key_reads = false;
     assert_eq!(producer.send("T", 0, "is deleted").await.code, response::TOPIC_NOT_EXIST);
     producer.store("U", 0, &["stays"]).await;
 }
@@ -246,8 +252,8 @@ async fn failing_to_delete() -> (Stage, PathBuf) {
     // The table of deletions is written under this name first. That is the last step of a deletion.
     let obstacle = stage.config.data_dir.join("deletedTopics.json.new");
     std::fs::create_dir(&obstacle).unwrap();
-    stage.names.set_route("SIGNPOST_PENDING_TOPICS", DELETE_T);
-    let is_gone = |asked: &Asked| !asked.registered.contains_key("T");
+    stage.names.tables().pending_topics = Some(DELETE_T.to_owned());
+    let is_gone = |tables: &Tables| !tables.topics().contains_key("T");
     stage.names.until("the deletion has begun", is_gone).await;
     let refused = stage.producer().send("T", 0, "would be deleted").await;
     assert_eq!(refused.code, response::SERVICE_NOT_AVAILABLE, "{refused:?}");
@@ -272,7 +278,7 @@ async fn a_topic_whose_deletion_has_failed_or_is_pending_takes_no_message() {
     let (client, fields) = (stage.producer(), topic_fields("T", "4", "6"));
     let (sent, created) = tokio::join!(client.send("T", 0, "early"), client.call(17, &fields));
     assert_eq!([sent.code, created.code], [response::SERVICE_NOT_AVAILABLE; 2]);
-    stage.names.asked.lock().routes.clear();
+    stage.names.tables().pending_topics = None;
     until_created_anew(&stage).await;
 }
 
@@ -280,7 +286,7 @@ async fn a_topic_whose_deletion_has_failed_or_is_pending_takes_no_message() {
 async fn retries_and_dead_letters_wait_for_a_pending_deletion_of_their_topic() {
     for (topic, level) in [("%RETRY%g", "0"), ("%DLQ%g", "-1")] {
         let stage = Stage::with_messages("T", 0, &["poison"]).await;
-        stage.names.set_route("SIGNPOST_PENDING_TOPICS", &DELETE_T.replace('T', topic));
+        stage.names.tables().pending_topics = Some(DELETE_T.replace('T', topic));
         until_polled_twice(&stage).await;
         let consumer = stage.consumer(&["T"]).await;
         let offset = consumer.first("T", 0, 0).await.physical_offset.to_string();
@@ -317,8 +323,8 @@ async fn a_topic_that_could_not_be_created_is_never_reported() {
     }
     assert_ne!(operator.call(17, &topic_fields("Refused", "1", "6")).await.code, 0);
     until_polled_twice(&stage).await;
-    let asked = stage.names.asked.lock();
-    assert!(asked.patches.iter().all(|patch| !patch.topics.contains_key("Refused")));
+    let tables = stage.names.tables();
+    assert!(tables.patches.iter().all(|patch| !patch.topics.contains_key("Refused")));
 }
 
 #[tokio::test]
@@ -330,20 +336,21 @@ async fn requests_and_pending_changes_have_the_limits_of_the_name_cluster() {
     }
     assert_ne!(operator.send("U", -1, "x").await.code, 0, "no queue could be read");
     let put = r#"put\":{\"index\":5,\"queues\":{\"readQueueNums\":65536}}"#;
-    stage.names.set_route("SIGNPOST_PENDING_TOPICS", &DELETE_T.replace(r#"delete\":5"#, put));
+    stage.names.tables().pending_topics = Some(DELETE_T.replace(r#"delete\":5"#, put));
     until_polled_twice(&stage).await;
     assert_eq!(operator.call(351, &[("topic", "T")]).await.code, response::TOPIC_NOT_EXIST);
 }
 
 /// Waits until one whole round of asking for pending changes has passed.
 async fn until_polled_twice(stage: &Stage) {
-    let before = stage.names.asked.lock().key_reads;
-    stage.names.until("it has asked twice more", |asked| asked.key_reads >= before + 2).await;
+    let key_reads = || stage.names.fake.count(&Method::GET, "/v1/kv/");
+    let before = key_reads();
+    until_true("it has asked twice more", || key_reads() >= before + 2).await;
 }
 
 #[tokio::test]
 async fn a_failed_deletion_that_is_no_longer_pending_does_not_block_the_topic() {
     let (stage, _obstacle) = failing_to_delete().await;
-    stage.names.asked.lock().routes.clear();
+    stage.names.tables().pending_topics = None;
     until_created_anew(&stage).await;
 }

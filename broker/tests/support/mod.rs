@@ -14,7 +14,8 @@ use signpost_testkit::wait::until_within;
 use tempfile::TempDir;
 
 pub use clients::{Peer, batch_of, command, header, header_with, text};
-pub use names::{Asked, Names};
+pub use names::Names;
+pub use signpost_testkit::name_cluster::Tables;
 pub use signpost_testkit::requests::topic_fields;
 
 pub const SOON: Duration = Duration::from_secs(10);

@@ -12,11 +12,12 @@ use hyper_util::rt::TokioIo;
 use serde_json::to_string;
 use signpost_client::BoxedStream;
 use signpost_client::tls::{AcceptedStream, TlsKeys, TlsPeer};
-use signpost_client::types::{ClusterStatus, Member, Routes, headers};
+use signpost_client::types::{ClusterStatus, Member, PENDING_TOPICS, Routes, headers};
+use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use super::tables::{Outcome, refusal};
+use super::tables::{ABSENT, Outcome, refusal};
 use super::{FakeCluster, Mode, SeenRequest, State};
 
 type Answer = Response<Full<Bytes>>;
@@ -25,6 +26,11 @@ impl FakeCluster {
     /// Serves replica 0 on a port. Returns its address, and what the latest connection has proved.
     pub async fn listen(&self, keys: Option<TlsKeys>) -> (String, watch::Receiver<TlsPeer>) {
         let (listener, address) = crate::listen().await;
+        (address, self.accept(listener, keys))
+    }
+
+    /// The same on a port that the test has opened.
+    pub fn accept(&self, listener: TcpListener, keys: Option<TlsKeys>) -> watch::Receiver<TlsPeer> {
         let fake = self.clone();
         let (peers, latest) = watch::channel(TlsPeer::default());
         tokio::spawn(async move {
@@ -34,7 +40,7 @@ impl FakeCluster {
                 tokio::spawn(fake.clone().serve(0, Box::new(stream)));
             }
         });
-        (address, latest)
+        latest
     }
 
     /// Serves one connection to a replica.
@@ -111,6 +117,9 @@ impl FakeCluster {
                 let members = members.into_iter().map(member).collect();
                 Ok(to_string(&ClusterStatus { members, ..ClusterStatus::default() }).unwrap())
             }
+            (&Method::GET, path) if path.ends_with(PENDING_TOPICS) => {
+                self.state().tables.read_pending_topics()
+            }
             (&Method::GET, _) => Ok(r#"{"ok":true}"#.to_owned()),
             _ => self.change(|state| state.tables.write(seen)),
         }
@@ -134,9 +143,9 @@ impl FakeCluster {
         }
         let state = self.state();
         let route = |topic: &str| state.tables.route_at(applied(&state), topic).cloned();
-        match one.map(route) {
+        match one.map(|one| route(one).or_else(|| state.tables.registered_route(one))) {
             Some(Some(route)) => Ok(to_string(&route).unwrap()),
-            Some(None) => Err((404, r#"{"status":404,"code":17}"#.to_owned())),
+            Some(None) => Err((404, ABSENT.to_owned())),
             None => {
                 let routes = topics.iter().map(|&topic| (topic.to_owned(), route(topic))).collect();
                 Ok(to_string(&Routes { routes }).unwrap())

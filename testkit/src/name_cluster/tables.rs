@@ -2,12 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use signpost_client::types::{Heartbeat, Patch, Registration, Route, TopicConfig};
+use signpost_client::types::headers::encode_name;
+use signpost_client::types::{Heartbeat, Patch, QueueData, Registration, Route, TopicConfig};
 
 use super::SeenRequest;
 
 /// The body of a success, or the status and body of a refusal.
 pub(super) type Outcome<T = String> = Result<T, (u16, String)>;
+
+/// The body of a 404 for a name that does not exist.
+pub(super) const ABSENT: &str = r#"{"status":404,"code":17}"#;
 
 /// What all replicas agree on.
 #[derive(Default)]
@@ -18,9 +22,23 @@ pub struct Tables {
     /// The live registration, and its epoch.
     pub live: Option<(Registration, u64)>,
     /// Highest claim ever seen.
-    highest: (u64, u64),
+    pub highest: (u64, u64),
     /// Registrations that began an epoch.
     pub epochs: Vec<u64>,
+    /// All registrations that were acknowledged, also repeated ones.
+    pub registrations: Vec<Registration>,
+    /// All patches that have reached the tables.
+    pub patches: Vec<Patch>,
+    /// This many of the next patches are acknowledged, but the topics in them are ignored.
+    pub ignored_patches: usize,
+    /// Registrations and patches are answered with 504, as without a quorum.
+    pub is_read_only: bool,
+    /// The ttl of a lease whose broker asks for none. `None` means two minutes.
+    pub lease_ttl_ms: Option<u64>,
+    /// The body that answers a read of the pending changes of topics.
+    pub pending_topics: Option<String>,
+    /// Reads of the pending changes are answered with 503.
+    pub fails_key_reads: bool,
 }
 
 impl Tables {
@@ -33,6 +51,24 @@ impl Tables {
     pub(super) fn route_at(&self, index: u64, topic: &str) -> Option<&Route> {
         let (.., route) = self.changes.iter().rfind(|(at, of, _)| *at <= index && of == topic)?;
         route.as_ref()
+    }
+
+    /// The registered queues of the topic in this segment of a path, as those of `broker-a`.
+    pub(super) fn registered_route(&self, segment: &str) -> Option<Route> {
+        let (_, topic) =
+            self.topics().into_iter().find(|(name, _)| encode_name(name) == segment)?;
+        let TopicConfig { perm, read_queue_nums, topic_sys_flag, write_queue_nums, .. } = topic;
+        let broker_name = "broker-a".to_owned();
+        let ours =
+            QueueData { broker_name, perm, read_queue_nums, topic_sys_flag, write_queue_nums };
+        Some(Route { queue_datas: vec![ours], ..Route::default() })
+    }
+
+    pub(super) fn read_pending_topics(&self) -> Outcome {
+        if self.fails_key_reads {
+            return Err(refusal(503, "unavailable"));
+        }
+        self.pending_topics.clone().ok_or_else(|| (404, ABSENT.to_owned()))
     }
 
     /// Whether one of `topics` has changed after the index `after`, as known at `index`.
@@ -63,9 +99,13 @@ impl Tables {
         let is_broker = seen.path.starts_with("/v1/brokers");
         match seen.method.as_str() {
             "POST" if seen.path.ends_with("/heartbeat") => self.heartbeat(seen.json()),
+            // A replica of the first release answers so.
+            "POST" if seen.path.ends_with("/presence") => Err((404, "{}".to_owned())),
+            "PUT" | "PATCH" if self.is_read_only => Err(refusal(504, "unavailable")),
             "PATCH" => self.patch(seen.json()),
             "PUT" if is_broker => {
-                self.register(seen.json(), seen.parameter("takeover") == Some("true"))
+                let lease = self.register(seen.json(), seen.parameter("takeover") == Some("true"));
+                lease.inspect(|_| self.registrations.push(seen.json()))
             }
             "DELETE" if is_broker => self.unregister(seen),
             _ => Ok(self.written()),
@@ -107,11 +147,16 @@ impl Tables {
         }
     }
 
-    fn patch(&mut self, patch: Patch) -> Outcome {
+    fn patch(&mut self, mut patch: Patch) -> Outcome {
+        self.patches.push(patch.clone());
         let claim = self.check_claim(Some(patch.incarnation), Some(patch.seq))?;
         let (live, epoch) = self.live.as_mut().ok_or_else(|| refusal(410, "expired"))?;
         if *epoch != patch.epoch {
             return Err(refusal(409, "moved"));
+        }
+        if self.ignored_patches > 0 {
+            self.ignored_patches -= 1;
+            patch.topics.clear();
         }
         for (topic, config) in patch.topics {
             match config {
@@ -143,7 +188,7 @@ impl Tables {
     /// The answer to a registration. It also has all fields of the answers to a heartbeat and a patch.
     fn lease(&self) -> Outcome {
         let (live, epoch) = self.live.as_ref().ok_or_else(|| refusal(410, "expired"))?;
-        let ttl_ms = live.lease_ttl_ms.unwrap_or(120_000);
+        let ttl_ms = live.lease_ttl_ms.or(self.lease_ttl_ms).unwrap_or(120_000);
         Ok(format!(r#"{{"epoch":{epoch},"index":{},"leaseTtlMs":{ttl_ms}}}"#, self.index))
     }
 
