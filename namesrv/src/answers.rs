@@ -182,16 +182,6 @@ pub(crate) struct ReplicaAccess {
     pub(crate) problems: Vec<String>,
 }
 
-/// The refused calls of all members.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct AccessRefusals {
-    pub(crate) refused: Vec<RefusedCall>,
-    /// The members whose calls are missing, and why.
-    pub(crate) missing: Vec<(NodeId, String)>,
-    /// The members that cannot judge every call, and why.
-    pub(crate) problems: Vec<(NodeId, String)>,
-}
-
 /// What a replica reports of itself. It is sent between replicas.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ReplicaState {

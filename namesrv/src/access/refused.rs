@@ -96,6 +96,20 @@ pub(crate) fn merge(lists: impl IntoIterator<Item = RefusedCall>) -> Vec<Refused
     merged.into_values().collect()
 }
 
+impl From<RefusedCall> for signpost_api::RefusedCalls {
+    fn from(refused: RefusedCall) -> Self {
+        let RefusedCall { identity, address, call, why, count, first_ms, last_ms } = refused;
+        let credential = match identity {
+            Identity::Credential { name, .. } => Some(name.to_string()),
+            // Operators may do everything.
+            Identity::Anonymous | Identity::Operator { .. } => None,
+        };
+        let host = address.map(|address| address.to_string());
+        let (first_age_ms, last_age_ms) = (first_ms, last_ms);
+        Self { credential, host, call, why, count, first_age_ms, last_age_ms }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

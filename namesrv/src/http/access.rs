@@ -3,13 +3,12 @@
 //! Bodies may hold secrets, also where none belongs, so that refusals repeat nothing of them.
 
 use signpost_api as types;
-use signpost_raft::machine::NodeId;
 
 use super::names;
 use super::problem::HttpResult;
 use super::request::CallerRequest;
-use crate::access::{AccessChange, AccessRole, Credential, Identity};
-use crate::answers::{AccessRefusals, ModeChange, RefusedCall};
+use crate::access::{AccessChange, AccessRole, Credential};
+use crate::answers::ModeChange;
 
 /// `GET /v1/access`: the mode and all credentials, without their secrets.
 pub(super) async fn status(request: CallerRequest) -> HttpResult {
@@ -74,14 +73,14 @@ pub(super) async fn remove_proof(mut request: CallerRequest<(String, String)>) -
 pub(super) async fn refusals(request: CallerRequest) -> HttpResult {
     request.no_query()?;
     let refused = request.sender.refused_calls(false, request.deadline.at).await?;
-    Ok(request.api.status_answer(refusals_of(refused)))
+    Ok(request.api.status_answer(refused))
 }
 
 /// `DELETE /v1/access/refusals`: the same, and the members forget these calls.
 pub(super) async fn forget_refusals(mut request: CallerRequest) -> HttpResult {
     let due = request.no_body().await?;
     let refused = request.sender.refused_calls(true, due).await?;
-    Ok(request.api.status_answer(refusals_of(refused)))
+    Ok(request.api.status_answer(refused))
 }
 
 /// `PUT /v1/access/broker-key`: the key with which replicas sign their calls to brokers.
@@ -108,25 +107,4 @@ fn credential_entry(name: &str, credential: &Credential) -> types::CredentialEnt
     let proofs =
         proofs.map(|(label, of)| types::ProofEntry { label: label.to_string(), added: of.added });
     types::CredentialEntry { name: name.to_owned(), role, brokers, proofs: proofs.collect() }
-}
-
-fn refusals_of(AccessRefusals { refused, missing, problems }: AccessRefusals) -> types::Refusals {
-    let problem = |(id, problem): (NodeId, String)| types::MemberProblem { id, problem };
-    types::Refusals {
-        refusals: refused.into_iter().map(refused_calls).collect(),
-        missing_members: missing.into_iter().map(problem).collect(),
-        misjudging_members: problems.into_iter().map(problem).collect(),
-    }
-}
-
-fn refused_calls(refused: RefusedCall) -> types::RefusedCalls {
-    let RefusedCall { identity, address, call, why, count, first_ms, last_ms } = refused;
-    let credential = match identity {
-        Identity::Credential { name, .. } => Some(name.to_string()),
-        // Operators may do everything.
-        Identity::Anonymous | Identity::Operator { .. } => None,
-    };
-    let host = address.map(|address| address.to_string());
-    let (first_age_ms, last_age_ms) = (first_ms, last_ms);
-    types::RefusedCalls { credential, host, call, why, count, first_age_ms, last_age_ms }
 }

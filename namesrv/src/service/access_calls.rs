@@ -1,13 +1,13 @@
 //! The calls by which an administrator changes access control, and sees what is refused.
 
 use hex::FromHex;
-use signpost_api::{NewProof, ProofAdded, SigningKey};
+use signpost_api::{NewProof, ProofAdded, Refusals, SigningKey};
 use signpost_remoting::Network;
 use tokio::time::Instant;
 
 use super::AdmittedCaller;
 use crate::access::{AccessChange, AccessRole, BrokerPattern, BrokersKey, Need, Proof};
-use crate::answers::{AccessRefusals, Written};
+use crate::answers::Written;
 use crate::errors::ServiceError;
 
 /// All of these need an administrator in every mode. Otherwise anybody could become one before the rules are enforced.
@@ -62,7 +62,7 @@ impl AdmittedCaller {
         &self,
         forget: bool,
         deadline: Instant,
-    ) -> Result<AccessRefusals, ServiceError> {
+    ) -> Result<Refusals, ServiceError> {
         self.service.access.judge(&self.caller, &Need::AdminAlways)?;
         Ok(self.service.ask_members(forget, deadline).await)
     }

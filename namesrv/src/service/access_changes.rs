@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use signpost_api::{MemberProblem, Refusals};
 use signpost_remoting::signature::SHIPPED_SECRET;
 use tokio::time::Instant;
 
@@ -11,7 +12,7 @@ use super::NameService;
 use super::forwarding::answer_in;
 use super::request::Request;
 use crate::access::{AccessChange, AccessMode, AccessRole, BrokersKey, Caller, Proof, merge};
-use crate::answers::{AccessRefusals, ModeChange, ReplicaAccess, Written};
+use crate::answers::{ModeChange, ReplicaAccess, Written};
 use crate::errors::{ServiceError, Unavailable, require, require_text};
 use crate::routes::command::RouteCommand;
 
@@ -124,7 +125,7 @@ impl NameService {
     }
 
     /// Asks all members for the calls that they have refused.
-    pub(super) async fn ask_members(&self, forget: bool, deadline: Instant) -> AccessRefusals {
+    pub(super) async fn ask_members(&self, forget: bool, deadline: Instant) -> Refusals {
         let until = deadline.min(Instant::now() + PATIENCE);
         let asked = self.other_members().into_iter().map(|id| async move {
             let reply = self.send(id, Request::ReplicaAccess { forget }, until).await;
@@ -132,32 +133,34 @@ impl NameService {
         });
         let mut answers = join_all(asked).await;
         answers.push((self.config.node_id, Ok(self.access.report(forget))));
-        let mut all = AccessRefusals::default();
+        let (mut all, mut calls) = (Refusals::default(), Vec::new());
         for (id, answer) in answers {
+            let of_member = |problem| MemberProblem { id, problem };
             match answer {
                 Ok(ReplicaAccess { refused, problems }) => {
-                    all.refused.extend(refused);
-                    all.problems.extend(problems.into_iter().map(|problem| (id, problem)));
+                    calls.extend(refused);
+                    all.misjudging_members.extend(problems.into_iter().map(of_member));
                 }
-                Err(why) => all.missing.push((id, why)),
+                Err(why) => all.missing_members.push(of_member(why)),
             }
         }
-        all.refused = merge(all.refused);
-        all
+        Refusals { refusals: merge(calls).into_iter().map(Into::into).collect(), ..all }
     }
 }
 
 /// Why the rules should not be enforced yet.
-fn reasons_against(members: &AccessRefusals) -> Vec<String> {
+fn reasons_against(members: &Refusals) -> Vec<String> {
     let mut reasons = Vec::new();
-    if !members.refused.is_empty() {
+    if !members.refusals.is_empty() {
         let why = "`signpost access refusals` lists calls of the last day that would be refused";
         reasons.push(why.to_owned());
     }
-    for (id, why) in &members.missing {
-        reasons.push(format!("replica {id} does not say what it would refuse: {why}"));
+    for MemberProblem { id, problem } in &members.missing_members {
+        reasons.push(format!("replica {id} does not say what it would refuse: {problem}"));
     }
-    reasons.extend(members.problems.iter().map(|(id, problem)| format!("replica {id}: {problem}")));
+    for MemberProblem { id, problem } in &members.misjudging_members {
+        reasons.push(format!("replica {id}: {problem}"));
+    }
     reasons
 }
 

@@ -120,8 +120,9 @@ async fn the_rules_are_enforced_when_nobody_would_be_refused_any_more() {
     refused_with(refused, 503, "`signpost access refusals` lists calls");
     let operator = pair.leader.by_operator();
     let listed = operator.refused_calls(true, deadline).await.expect("listed");
-    assert_eq!((listed.refused.len(), listed.missing.len()), (1, 0));
-    assert_eq!((listed.refused[0].count, listed.refused[0].address), (2, host));
+    assert_eq!((listed.refusals.len(), listed.missing_members.len()), (1, 0));
+    let first = &listed.refusals[0];
+    assert_eq!((first.count, first.host.as_deref()), (2, Some("10.0.0.7")));
 
     pair.leader_log.set_calls(Calls::Refuse);
     let refused = pair.set_mode(AccessMode::Enforced, false).await.expect_err("they are silent");

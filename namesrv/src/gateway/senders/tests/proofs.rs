@@ -45,7 +45,7 @@ async fn a_wrong_signature_of_a_known_key_is_refused_for_reads_too() {
     }
     assert_eq!(observed(), 2);
     let (operator, deadline) = (replica.service.by_operator(), replica.service.deadline());
-    let refused = operator.refused_calls(true, deadline).await.expect("listed").refused;
+    let refused = operator.refused_calls(true, deadline).await.expect("listed").refusals;
     let calls: Vec<&str> = refused.iter().map(|refused| &*refused.call).collect();
     let note = "(wrong signature of AccessKey admin)";
     assert_eq!(calls, [format!("GET_ROUTEINFO_BY_TOPIC {note}"), format!("PUT_KV_CONFIG {note}")]);
