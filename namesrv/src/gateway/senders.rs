@@ -129,11 +129,11 @@ impl Shared {
     fn signer_of(&self, request: &RemotingCommand) -> Result<Option<Identity>, Doubt> {
         let Some(access_key) = access_key_of(request) else { return Ok(None) };
         let signer = self.service.access.signer(access_key).map_err(Doubt::Unchecked)?;
-        let Some(signer) = signer else { return Err(Doubt::UnknownKey) };
+        let (identity, key) = signer.ok_or(Doubt::UnknownKey)?;
         // The signature covers the body, and a registration may be large.
         let is_large = request.body.len() >= LARGE_BYTES;
-        match run_blocking_if(is_large, || signer.key.has_signed(request)) {
-            true => Ok(Some(signer.identity)),
+        match run_blocking_if(is_large, || key.has_signed(request)) {
+            true => Ok(Some(identity)),
             false => Err(Doubt::Wrong),
         }
     }

@@ -34,11 +34,7 @@ pub(crate) struct AccessControl {
 }
 
 /// Whoever has an AccessKey, and the key with which its signatures must be checked.
-#[derive(Debug, Clone)]
-pub(crate) struct Signer {
-    pub(crate) identity: Identity,
-    pub(crate) key: Arc<SigningKey>,
-}
+type Signer = (Identity, Arc<SigningKey>);
 
 impl NameService {
     /// Admits a caller, after checking in this replica's tables that it has the rights in `need`. `address` is the
@@ -210,7 +206,7 @@ impl AccessControl {
             let why = "this replica cannot check signatures: it lacks the cluster's secrets key; ask another one";
             return Err(Unavailable::Refused(why.into()).into());
         };
-        Ok(Some(Signer { identity, key }))
+        Ok(Some((identity, key)))
     }
 
     pub(crate) fn holder_of_token(&self, token: &str) -> Option<Identity> {

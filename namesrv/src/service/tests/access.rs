@@ -172,10 +172,10 @@ async fn signing_keys_need_the_same_secrets_key_on_all_replicas() {
     assert_eq!(added.label, "key:ak");
     pair.follower_log.catch_up_with(&pair.leader_log);
     for service in [&pair.leader, &pair.follower] {
-        let signer = service.access.signer("ak").expect("decrypted").expect("known");
+        let (_, key) = service.access.signer("ak").expect("decrypted").expect("known");
         let mut request = signpost_remoting::RemotingCommand::request(105);
         signpost_remoting::SigningKey::new("ak", "not-a-real-secret").sign(&mut request);
-        assert!(signer.key.has_signed(&request));
+        assert!(key.has_signed(&request));
         assert!(service.access.signer("unknown").expect("nothing to decrypt").is_none());
     }
     let shipped = add(&pair.leader, "rocketmq2", "12345678").await;
