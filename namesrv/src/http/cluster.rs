@@ -13,22 +13,16 @@ use super::problem::HttpResult;
 use super::request::{ApiRequest, CallerRequest};
 use crate::answers::{Alarm, UpgradeFinished};
 use crate::backup::{Backup, Origin, Source};
-use crate::log::{Member, Status};
-use crate::machine::View;
+use crate::log::Member;
 use crate::reads::Consistency;
 
 /// `GET /v1/cluster`: this replica's own view.
 pub(super) async fn status(request: ApiRequest) -> HttpResult {
     request.no_query()?;
     let service = &request.api.service;
-    let view = service.reads().view_unchecked();
+    let (view, status) = (service.reads().view_unchecked(), service.status());
     let headers = request.api.headers(view.applied, Consistency::Local);
-    Ok(headers.json(cluster_status(service.status(), &view)))
-}
-
-/// What a replica knows of itself and its cluster.
-pub(super) fn cluster_status(status: Status, view: &View) -> types::ClusterStatus {
-    types::ClusterStatus {
+    Ok(headers.json(types::ClusterStatus {
         cluster: status.cluster.map(|cluster| cluster.to_string()),
         cluster_name: Some(status.cluster_name),
         node_id: status.node_id,
@@ -38,7 +32,7 @@ pub(super) fn cluster_status(status: Status, view: &View) -> types::ClusterStatu
         applied: view.applied,
         digest: format!("{:032x}", view.tables.digest()),
         members: status.members.into_iter().map(member).collect(),
-    }
+    }))
 }
 
 fn member(Member { id, role, peer, http, remoting, disk_id }: Member) -> types::Member {

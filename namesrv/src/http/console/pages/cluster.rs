@@ -4,7 +4,6 @@
 use std::cmp::Reverse;
 
 use maud::{Markup, html};
-use signpost_api::{ClusterStatus, Member};
 
 use super::super::actions::ConsoleAction;
 use super::super::layout::Page;
@@ -16,7 +15,7 @@ use super::Section;
 use crate::alarms::check_releasable;
 use crate::answers::Alarm;
 use crate::errors::ServiceError;
-use crate::http::cluster::cluster_status;
+use crate::log::{Member, MemberRole, Role, Status};
 use crate::machine::wall_clock_ms;
 use crate::routes::RouteTables;
 use crate::service::AdmittedCaller;
@@ -32,15 +31,14 @@ type States = [Result<ReplicaState, NoState>];
 
 pub(super) async fn page(request: &PageRequest, caller: &AdmittedCaller) -> Page {
     let service = &request.api.service;
-    let (own, view) = (service.status(), service.reads().view_unchecked());
-    let (has_data, waiting_for) = (own.initialized && !own.removed, own.waiting_for.clone());
-    let status = cluster_status(own, &view);
+    let (status, view) = (service.status(), service.reads().view_unchecked());
+    let has_data = status.initialized && !status.removed;
     let ids: Vec<u64> = status.members.iter().map(|member| member.id).collect();
     let (states, alarms) =
         tokio::join!(service.replica_states(&ids), caller.alarms(request.soon()));
     let problems = problems(&status, &states, &alarms);
     let (class, verdict) = match status.leader {
-        _ if status.role == "removed" => ("bad", "This replica was removed"),
+        _ if status.role == Role::Removed => ("bad", "This replica was removed"),
         _ if !has_data => ("warn", "This replica has no data yet"),
         None => ("bad", "No leader"),
         Some(_) if problems.is_empty() => ("good", "Healthy"),
@@ -52,12 +50,12 @@ pub(super) async fn page(request: &PageRequest, caller: &AdmittedCaller) -> Page
         div class=(format!("verdict {class}")) {
             h1 { (verdict) }
             p {
-                "Cluster " b { (name(status.cluster_name.as_deref().unwrap_or_default())) } ". "
+                "Cluster " b { (name(&status.cluster_name)) } ". "
                 @match status.leader {
                     Some(leader) => { "Replica " (leader) " leads in term " (status.term) "." },
                     None => { "Nothing can be changed until a leader is elected." },
                 }
-                @if let Some(what) = &waiting_for { " Waiting: " (sentence(what)) }
+                @if let Some(what) = &status.waiting_for { " Waiting: " (sentence(what)) }
             }
             @if !problems.is_empty() { ul { @for problem in &problems { li { (sentence(problem)) } } } }
         }
@@ -69,7 +67,7 @@ pub(super) async fn page(request: &PageRequest, caller: &AdmittedCaller) -> Page
                 a href=(Section::Alarms.path()) {
                     b { (alarms.as_ref().map_or("?".to_owned(), |alarms| count(alarms.len()))) } span { "alarms" }
                 }
-                div { b { (count(status.applied)) } span { "log index" } }
+                div { b { (count(view.applied)) } span { "log index" } }
                 div { b { (tables.access().mode().to_string()) } span { "access mode" } }
             }
         }
@@ -87,7 +85,7 @@ pub(super) async fn page(request: &PageRequest, caller: &AdmittedCaller) -> Page
 
 /// What an operator should look at.
 fn problems(
-    status: &ClusterStatus,
+    status: &Status,
     states: &States,
     alarms: &Result<Vec<Alarm>, ServiceError>,
 ) -> Vec<String> {
@@ -126,7 +124,7 @@ fn digests_agree(state: &ReplicaState, states: &States) -> Option<bool> {
     (level().count() > 1).then(|| level().all(|other| other.digest == state.digest))
 }
 
-fn replicas(status: &ClusterStatus, states: &States) -> Markup {
+fn replicas(status: &Status, states: &States) -> Markup {
     let headings = [
         "Replica",
         "Role",
@@ -151,7 +149,7 @@ fn replicas(status: &ClusterStatus, states: &States) -> Markup {
                 }
                 td.whole { (name(&member.http)) }
                 td {
-                    @let may_lead = member.role == "voter" && *state != Err(NoState::Silent);
+                    @let may_lead = member.role == MemberRole::Voter && *state != Err(NoState::Silent);
                     @if may_lead && status.leader.is_some_and(|leader| leader != member.id) {
                         @let id = member.id.to_string();
                         (row_action(&url(ConsoleAction::Transfer.path(), &[("replica", &id)]), "Make leader", &id))
