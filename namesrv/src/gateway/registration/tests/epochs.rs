@@ -162,9 +162,7 @@ async fn race(seed: u64, round: u64) {
         steps.extend(rng.one_in(2).then_some(Step::LateRepeat(id)));
         steps.extend(rng.one_in(2).then_some(Step::LateClose(id)));
     }
-    for last in (1..steps.len()).rev() {
-        steps.swap(last, rng.below(last + 1));
-    }
+    rng.shuffle(&mut steps);
     for (done, step) in steps.iter().enumerate() {
         match *step {
             Step::LateRepeat(id) | Step::LateUnregister(id) if !former.0.contains_key(&id) => {}

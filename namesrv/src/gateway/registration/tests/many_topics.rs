@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use signpost_remoting::{ExtFields, RemotingCommand, request, response};
+use signpost_remoting::{request, response};
+use signpost_testkit::requests::command;
 use signpost_testkit::stock_broker::stock;
 use tokio::time::{Instant, sleep};
 
@@ -83,8 +84,7 @@ async fn the_broker_that_is_being_changed_is_neither_unchanged_nor_overdue() {
 #[tokio::test(start_paused = true)]
 async fn a_stock_broker_learns_its_role() {
     let (_scene, mut wires) = while_applying("large").await;
-    let ext = ExtFields::default().with("brokerName", "pair");
-    let ask = RemotingCommand::request(request::CONTROLLER_GET_REPLICA_INFO).with_ext(ext);
+    let ask = command(request::CONTROLLER_GET_REPLICA_INFO, &[("brokerName", "pair")]);
     let answer = wires.to(1).ask(ask).await;
     assert_eq!(answer.ext.get("masterAddress"), Some("pair-1:10911"), "{answer:?}");
 }
