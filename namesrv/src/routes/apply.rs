@@ -81,7 +81,8 @@ impl RouteTables {
                 self.put_topic(index, &topic, brokers, pace).await
             }
             RouteCommand::DeleteTopic { topic, cluster } => {
-                self.delete_topic(index, &topic, cluster.as_deref(), pace).await
+                let changed = self.remove_queues(index, &topic, cluster.as_deref(), pace).await;
+                RouteOutcome::Written { changed }
             }
             RouteCommand::PutKv { namespace, key, value, if_index } => {
                 self.set_kv(index, &namespace, &key, Some(&value), if_index)

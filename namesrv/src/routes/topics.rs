@@ -1,4 +1,5 @@
-//! Operators' changes of topics and permissions (RocketMQ's codes 205, 216, 217 and 327).
+//! Operators' changes of topics and permissions (RocketMQ's codes 205, 217 and 327). A deletion (216) needs only the
+//! setter [`RouteTables::remove_queues`].
 //!
 //! They change the tables, but not what brokers have registered. So an unchanged registration does not undo them.
 
@@ -48,21 +49,6 @@ impl RouteTables {
             changed += u32::from(self.put_queue(index, &topic, &broker, row));
         }
         RouteOutcome::Written { changed }
-    }
-
-    pub(super) async fn delete_topic(
-        &mut self,
-        index: Index,
-        topic: &str,
-        cluster: Option<&str>,
-        pace: &mut Pace,
-    ) -> RouteOutcome {
-        let Some(row) = self.topic(topic) else { return RouteOutcome::Written { changed: 0 } };
-        let brokers = row.queues.iter().map(|(broker, _)| broker);
-        let is_meant = |broker: &&Name| cluster.is_none_or(|c| self.is_in_cluster(c, broker));
-        let brokers: Vec<Name> = brokers.filter(is_meant).cloned().collect();
-        let topic = self.topic_name(topic);
-        RouteOutcome::Written { changed: self.remove_queues(index, &topic, &brokers, pace).await }
     }
 
     pub(super) async fn set_write_permission(

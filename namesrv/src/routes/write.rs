@@ -229,18 +229,20 @@ impl RouteTables {
         true
     }
 
-    /// Removes the queues of several brokers, sorted by name, from a topic. Returns how many had queues.
+    /// Removes the queues of all brokers, or of those of one cluster, from a topic. Returns how many had queues.
     pub(super) async fn remove_queues(
         &mut self,
         index: Index,
-        topic: &Name,
-        brokers: &[Name],
+        topic: &str,
+        cluster: Option<&str>,
         pace: &mut Pace,
     ) -> u32 {
+        let topic = &self.topic_name(topic);
         let Some(existing) = self.topics.get(topic) else { return 0 };
-        let is_gone = |(name, _): &(Name, QueueRow)| brokers.binary_search(name).is_ok();
-        let mut gone = Vec::with_capacity(brokers.len());
-        for (broker, row) in existing.queues.iter().filter(|queue| is_gone(queue)) {
+        let only = cluster.map(|cluster| self.clusters.get(cluster).cloned().unwrap_or_default());
+        let is_gone = |name: &str| only.as_ref().is_none_or(|names| names.contains(name));
+        let mut gone = Vec::with_capacity(existing.queues.len());
+        for (broker, row) in existing.queues.iter().filter(|(name, _)| is_gone(name)) {
             pace.row().await;
             gone.push((broker.clone(), queue_share(topic, broker, row)));
         }
@@ -248,7 +250,7 @@ impl RouteTables {
             self.remove_topic(index, topic);
         } else if !gone.is_empty() {
             // All are removed at once. One by one, each would move all rows behind it.
-            self.update_queues(index, topic, true, |queues| queues.retain(|queue| !is_gone(queue)));
+            self.update_queues(index, topic, true, |queues| queues.retain(|of| !is_gone(&of.0)));
         }
         for (broker, share) in &gone {
             pace.row().await;
