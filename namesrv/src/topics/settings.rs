@@ -10,10 +10,6 @@ use crate::routes::command::{BrokerName, QueueConfig};
 use crate::routes::content::topic_hash;
 use crate::routes::{RouteTables, WRITE};
 
-/// The queues of a new topic, unless the change names others.
-const NEW: QueueConfig =
-    QueueConfig { read_queues: 16, write_queues: 16, perm: 6, sys_flag: 0, order: false };
-
 /// The topic's queues on each of these brokers after the change.
 pub(crate) fn changed(
     tables: &RouteTables,
@@ -75,7 +71,7 @@ pub(crate) fn queues_of(config: &TopicConfig) -> QueueConfig {
 
 /// A read count that the change does not name rises to the write count, so that all messages can be read.
 fn merged(present: Option<&QueueConfig>, change: &QueueChange) -> QueueConfig {
-    let present = present.unwrap_or(&NEW);
+    let present = present.cloned().unwrap_or_else(|| queues_of(&TopicConfig::default()));
     let write_queues = change.write_queues.unwrap_or(present.write_queues);
     QueueConfig {
         read_queues: change.read_queues.unwrap_or(present.read_queues.max(write_queues)),

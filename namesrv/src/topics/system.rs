@@ -1,23 +1,18 @@
 //! Topics that RocketMQ's brokers need for themselves. Nobody may change or delete them. The functions are pure.
 //! Source: RocketMQ `TopicValidator`, `TopicConfigManager`.
 
-use signpost_remoting::message::{DEAD_LETTER_PREFIX, RETRY_PREFIX};
+use signpost_remoting::message::{DEAD_LETTER_PREFIX, FORBIDDEN_TOPICS, RETRY_PREFIX};
 
 use crate::errors::ServiceError;
 use crate::routes::RouteTables;
 
-const SYSTEM: [&str; 11] = [
+/// These are the system topics beside [`FORBIDDEN_TOPICS`].
+const SYSTEM: [&str; 5] = [
     "TBW102",
-    "SCHEDULE_TOPIC_XXXX",
     "BenchmarkTest",
-    "RMQ_SYS_TRANS_HALF_TOPIC",
     "RMQ_SYS_TRACE_TOPIC",
-    "RMQ_SYS_TRANS_OP_HALF_TOPIC",
     "RMQ_SYS_ROCKSDB_TRANS_HALF_TOPIC",
     "RMQ_SYS_ROCKSDB_TRANS_OP_HALF_TOPIC",
-    "TRANS_CHECK_MAX_TIME_TOPIC",
-    "SELF_TEST_TOPIC",
-    "OFFSET_MOVED_EVENT",
 ];
 
 /// Further system topics of 5.x begin with this.
@@ -41,7 +36,8 @@ pub(crate) fn is_of_brokers(tables: &RouteTables, topic: &str) -> bool {
 
 /// Refuses a system topic.
 pub(crate) fn refuse(tables: &RouteTables, topic: &str) -> Result<(), ServiceError> {
-    let why = if SYSTEM.contains(&topic) || topic.starts_with(SYSTEM_PREFIX) {
+    let is_listed = SYSTEM.contains(&topic) || FORBIDDEN_TOPICS.contains(&topic);
+    let why = if is_listed || topic.starts_with(SYSTEM_PREFIX) {
         "a system topic, which brokers need"
     } else if tables.clusters().any(|(cluster, _)| **cluster == *topic) {
         "the system topic of the RocketMQ cluster with its name"
