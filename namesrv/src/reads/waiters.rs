@@ -1,13 +1,13 @@
 //! Reads that wait for a change of topics. A change wakes only the reads that wait for its topic.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::ops::Bound;
+use std::ops::{Bound, Deref};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
-use tokio::sync::{Notify, OwnedSemaphorePermit};
+use tokio::sync::Notify;
 
 use crate::concurrency_limit::ConcurrencyLimit;
 use crate::errors::ServiceError;
@@ -26,13 +26,18 @@ type Signals = BTreeMap<u64, Arc<Signal>>;
 
 /// Wakes one waiting read.
 #[derive(Debug, Default)]
-struct Signal {
+pub(crate) struct Signal {
     notify: Notify,
     /// Whether it is in [`Waiters::to_wake`]. Changed only under the queue's lock.
     is_queued: AtomicBool,
 }
 
 impl Signal {
+    /// Returns when one of the read's topics may have changed since the wait began, or since the last call.
+    pub(crate) async fn changed(&self) {
+        self.notify.notified().await;
+    }
+
     fn send(&self) {
         self.is_queued.store(false, Ordering::Relaxed);
         // If the read is not waiting at this moment, its next wait ends at once.
@@ -51,15 +56,6 @@ pub(crate) struct Waiters {
     pub(super) runtime: Handle,
 }
 
-/// One waiting read. Dropping it ends the wait.
-pub(crate) struct Waiter<'a> {
-    waiters: &'a Waiters,
-    id: u64,
-    topics: &'a [Topic],
-    signal: Arc<Signal>,
-    _places: OwnedSemaphorePermit,
-}
-
 impl Waiters {
     /// At most `places` topics can be waited for at once. A topic that two reads wait for counts twice. `runtime` is
     /// the one that the reads run on.
@@ -74,7 +70,11 @@ impl Waiters {
     }
 
     /// Begins to wait. The caller must look at the tables after this call, or it could miss a change.
-    pub(crate) fn listen<'a>(&'a self, topics: &'a [Topic]) -> Result<Waiter<'a>, ServiceError> {
+    /// Dropping the result ends the wait.
+    pub(crate) fn listen(
+        &self,
+        topics: &[Topic],
+    ) -> Result<impl Deref<Target = Arc<Signal>>, ServiceError> {
         let places = self.places.acquire_many(topics.len())?;
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         let signal = Arc::new(Signal::default());
@@ -82,8 +82,18 @@ impl Waiters {
         for topic in topics {
             by_topic.entry(topic.clone()).or_default().insert(id, Arc::clone(&signal));
         }
-        drop(by_topic);
-        Ok(Waiter { waiters: self, id, topics, signal, _places: places })
+        Ok(scopeguard::guard(signal, move |_| {
+            let _places = places;
+            let mut by_topic = self.by_topic.lock();
+            for topic in topics {
+                if let Some(signals) = by_topic.get_mut(topic) {
+                    signals.remove(&id);
+                    if signals.is_empty() {
+                        by_topic.remove(topic);
+                    }
+                }
+            }
+        }))
     }
 
     /// How many topics are waited for now.
@@ -150,27 +160,6 @@ impl Waiters {
     }
 }
 
-impl Waiter<'_> {
-    /// Returns when one of its topics may have changed since the wait began, or since the last call.
-    pub(crate) async fn changed(&self) {
-        self.signal.notify.notified().await;
-    }
-}
-
-impl Drop for Waiter<'_> {
-    fn drop(&mut self) {
-        let mut by_topic = self.waiters.by_topic.lock();
-        for topic in self.topics {
-            if let Some(signals) = by_topic.get_mut(topic) {
-                signals.remove(&self.id);
-                if signals.is_empty() {
-                    by_topic.remove(topic);
-                }
-            }
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
@@ -180,7 +169,7 @@ mod tests {
 
     use super::*;
 
-    async fn is_woken(waiter: &Waiter<'_>) -> bool {
+    async fn is_woken(waiter: &Signal) -> bool {
         timeout(Duration::from_millis(1), waiter.changed()).await.is_ok()
     }
 
