@@ -142,10 +142,8 @@ impl MachineStore {
     /// Replaces the tables by those of a snapshot, without publishing them.
     fn restore(&mut self, meta: &SnapshotMeta, data: &SnapshotData) -> io::Result<()> {
         let index = index_of(meta.last_log_id);
-        let mut sections = data.sections();
-        let restored = self.machine.restore(index, &mut sections);
         // A damaged stream also makes `restore` fail. So it is reported first.
-        sections.verify()?;
+        let restored = data.read(|sections| self.machine.restore(index, sections))?;
         let refused = |what: String| {
             invalid_data(format!("the snapshot at index {index} cannot be restored: {what}"))
         };

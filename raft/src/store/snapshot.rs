@@ -15,6 +15,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::{Buf as _, BytesMut};
+use itertools::Itertools as _;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::Xxh3Default;
@@ -27,7 +28,7 @@ use super::record::{
 };
 use super::sweeper::Sweeper;
 use crate::disk::{Disk, FailStopDisk, Table, invalid_data};
-use crate::machine::{SECTION_BYTES_MAX, Section};
+use crate::machine::{SECTION_BYTES_MAX, Section, SectionIter};
 use crate::types::{LogId, SnapshotMeta, TypeConfig};
 
 pub(crate) const CHUNK_BYTES_MAX: usize = BODY_BYTES_MAX;
@@ -122,10 +123,20 @@ impl SnapshotData {
         Ok(checked_body(Table::Chunk, &key, &value)?.to_vec())
     }
 
-    /// Its sections, for [`Machine::restore`](crate::machine::Machine::restore).
-    pub(crate) fn sections(&self) -> Sections {
+    /// Gives its sections to `consume`, and then checks that the whole stream is the one that was written. The sections
+    /// end early when something is wrong, so nothing of them may be published before this has succeeded.
+    ///
+    /// # Errors
+    /// `InvalidData` when the stream is damaged; what the disk says when it failed.
+    pub(crate) fn read<T>(&self, consume: impl FnOnce(SectionIter<'_>) -> T) -> io::Result<T> {
         let (read, pending) = Default::default();
-        Sections { data: self.clone(), read, pending, error: None }
+        let mut reader = Sections { data: self.clone(), read, pending };
+        std::iter::from_fn(|| reader.next_section().transpose()).process_results(|sections| {
+            let mut sections = sections.fuse();
+            let consumed = consume(&mut sections);
+            sections.for_each(drop);
+            consumed
+        })
     }
 }
 
@@ -329,26 +340,16 @@ fn add_section(stream: &mut Vec<u8>, section: &[u8]) -> io::Result<()> {
     Ok(())
 }
 
-/// The sections of a snapshot, one at a time. It ends early when something is wrong;
-/// [`Sections::verify`] tells.
-pub(crate) struct Sections {
+/// The sections of a snapshot, one at a time.
+struct Sections {
     data: SnapshotData,
     read: ChunkTotals,
     pending: BytesMut,
-    error: Option<io::Error>,
 }
 
 impl Sections {
-    /// Checks that the stream is the one that was written. Call this after the last section, and
-    /// before the restored tables are published.
-    ///
-    /// # Errors
-    /// `InvalidData` when it is not; what the disk says when it failed.
-    pub(crate) fn verify(mut self) -> io::Result<()> {
-        while self.next().is_some() {}
-        if let Some(error) = self.error {
-            return Err(error);
-        }
+    /// Checks, at the end of the stream, that it is the one that was written.
+    fn verify(&self) -> io::Result<()> {
         let header = self.data.header();
         let (bytes, digest) = (self.read.bytes, self.read.hasher.digest128());
         if bytes != header.bytes || digest != header.stream_digest {
@@ -362,6 +363,7 @@ impl Sections {
 
     fn next_section(&mut self) -> io::Result<Option<Section>> {
         if self.pending.is_empty() && self.read.count == self.data.header().chunks {
+            self.verify()?;
             return Ok(None);
         }
         self.fill(size_of::<u32>())?;
@@ -384,20 +386,6 @@ impl Sections {
             self.pending.extend_from_slice(&chunk);
         }
         Ok(())
-    }
-}
-
-impl Iterator for Sections {
-    type Item = Section;
-
-    fn next(&mut self) -> Option<Section> {
-        if self.error.is_some() {
-            return None;
-        }
-        self.next_section().unwrap_or_else(|error| {
-            self.error = Some(error);
-            None
-        })
     }
 }
 

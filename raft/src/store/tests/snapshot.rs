@@ -187,9 +187,7 @@ async fn sections_of_every_size_survive_the_cutting() {
     let sections: Vec<Vec<u8>> =
         sizes.iter().map(|bytes| (0..*bytes).map(|at| (at * 7) as u8).collect()).collect();
     let data = store.snapshots.build(sections.clone().into_iter(), 0).await.expect("built");
-    let mut read = data.sections();
-    assert!(sections.into_iter().eq(read.by_ref()));
-    read.verify().expect("all of it");
+    assert!(data.read(|read| sections.into_iter().eq(read)).expect("all of it"));
     let too_large = std::iter::once(vec![0; 9 << 20]);
     assert!(store.snapshots.build(too_large, 0).await.is_err());
 }
