@@ -35,7 +35,7 @@ pub(super) async fn send(
     vote: Vote,
     Snapshot { meta, snapshot }: Snapshot,
 ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-    let header = snapshot.header();
+    let header = snapshot.header;
     let begin = PeerRequest::SnapshotBegin { vote, meta, header };
     let mut response = client.call(RPCTypes::InstallSnapshot, &begin, SNAPSHOT_SILENCE).await?;
     let chunk = |number| Ok(PeerRequest::SnapshotChunk(snapshot.chunk(number)?.into()));

@@ -148,7 +148,7 @@ impl MachineStore {
             invalid_data(format!("the snapshot at index {index} cannot be restored: {what}"))
         };
         restored.map_err(refused)?;
-        let (digest, wanted) = (self.machine.digest(), data.header().tables_digest);
+        let (digest, wanted) = (self.machine.digest(), data.header.tables_digest);
         if digest != wanted {
             return Err(refused(format!(
                 "its tables have digest {digest:032x}, not {wanted:032x}"
@@ -274,8 +274,8 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
         self.snapshots.adopt(&self.meta, snapshot.clone()).await?;
         tracing::info!(
             index = index_of(self.meta.last_log_id),
-            chunks = snapshot.header().chunks,
-            bytes = snapshot.header().bytes,
+            chunks = snapshot.header.chunks,
+            bytes = snapshot.header.bytes,
             "built a snapshot"
         );
         Ok(Snapshot { meta: self.meta.clone(), snapshot })

@@ -102,17 +102,13 @@ impl Drop for Chunks {
 /// A snapshot on a disk, read lazily. Its chunks stay for as long as there is a clone of this.
 #[derive(Clone)]
 pub(crate) struct SnapshotData {
-    header: SnapshotHeader,
+    /// The snapshot's size and digests.
+    pub(crate) header: SnapshotHeader,
     chunks: Arc<Chunks>,
 }
 
 impl SnapshotData {
-    /// The snapshot's size and digests.
-    pub(crate) fn header(&self) -> SnapshotHeader {
-        self.header
-    }
-
-    /// The chunk with this number, `0..header().chunks`.
+    /// The chunk with this number, `0..header.chunks`.
     ///
     /// # Errors
     /// `InvalidData` when it is damaged or missing.
@@ -350,7 +346,7 @@ struct Sections {
 impl Sections {
     /// Checks, at the end of the stream, that it is the one that was written.
     fn verify(&self) -> io::Result<()> {
-        let header = self.data.header();
+        let header = self.data.header;
         let (bytes, digest) = (self.read.bytes, self.read.hasher.digest128());
         if bytes != header.bytes || digest != header.stream_digest {
             return Err(wrong(format!(
@@ -362,7 +358,7 @@ impl Sections {
     }
 
     fn next_section(&mut self) -> io::Result<Option<Section>> {
-        if self.pending.is_empty() && self.read.count == self.data.header().chunks {
+        if self.pending.is_empty() && self.read.count == self.data.header.chunks {
             self.verify()?;
             return Ok(None);
         }
@@ -378,7 +374,7 @@ impl Sections {
     /// Reads chunks until this many bytes are pending.
     fn fill(&mut self, bytes: usize) -> io::Result<()> {
         while self.pending.len() < bytes {
-            if self.read.count == self.data.header().chunks {
+            if self.read.count == self.data.header.chunks {
                 return Err(wrong("it ends within a section".to_owned()));
             }
             let chunk = self.data.chunk(self.read.count)?;

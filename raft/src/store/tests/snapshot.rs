@@ -74,8 +74,8 @@ async fn applies_go_on_while_a_snapshot_is_built_and_do_not_leak_into_it() {
     assert!(index > 120, "only {} applies while it was built", index - 100);
     let built = building.await.expect("no panic").expect("built");
     assert_eq!(built.meta.last_log_id, Some(log_id(1, 99)));
-    assert_eq!(built.snapshot.header().tables_digest, frozen);
-    assert!(built.snapshot.header().chunks > 100);
+    assert_eq!(built.snapshot.header.tables_digest, frozen);
+    assert!(built.snapshot.header.chunks > 100);
 
     let (_, other) = toy::fresh().await;
     let (mut follower, _) = toy::machine(&other);
@@ -108,7 +108,7 @@ async fn a_snapshot_travels_as_header_and_chunks() {
     let built = machine.get_snapshot_builder().await.build_snapshot().await.expect("built");
     let sent = store.snapshots.current().expect("it is the current one").snapshot;
     let header: SnapshotHeader =
-        codec::decode(&codec::encode(&sent.header()).expect("small")).expect("the same");
+        codec::decode(&codec::encode(&sent.header).expect("small")).expect("the same");
 
     let (disk, other) = toy::fresh().await;
     let receive = async |chunks: &[Vec<u8>]| {
@@ -142,12 +142,12 @@ async fn an_old_snapshot_stays_for_its_readers_and_goes_with_the_last() {
     let (disk, store, mut machine) = filled(5_000).await;
     machine.get_snapshot_builder().await.build_snapshot().await.expect("built");
     let read = store.snapshots.current().expect("it is the current one").snapshot;
-    let chunks = read.header().chunks as usize;
+    let chunks = read.header.chunks as usize;
     apply(&mut machine, [entry(1, 100, 10)]).await.expect("applied");
     machine.get_snapshot_builder().await.build_snapshot().await.expect("built");
     assert_eq!(store.snapshots.last_log_id(), Some(log_id(1, 100)));
     tokio::time::sleep(Duration::from_secs(1)).await;
-    for number in 0..read.header().chunks {
+    for number in 0..read.header.chunks {
         read.chunk(number).expect("still there");
     }
     assert_eq!(count_rows(&disk, Table::Chunk), 2 * chunks);
