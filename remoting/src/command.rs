@@ -1,6 +1,7 @@
 //! [`RemotingCommand`]: the content of a frame, a request or a response.
 
 use bytes::Bytes;
+use smart_default::SmartDefault;
 
 use crate::{ExtFields, Language};
 
@@ -27,13 +28,14 @@ pub enum HeaderKind {
 }
 
 /// A request or a response of RocketMQ's remoting protocol (RocketMQ `RemotingCommand`).
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, SmartDefault, PartialEq, Eq)]
 pub struct RemotingCommand {
     /// Request code, or response code when [`is_response`](Self::is_response); see [`crate::code`].
     pub code: i32,
     /// Language of the sender.
     pub language: Language,
     /// Protocol version of the sender, see [`PROTOCOL_VERSION`].
+    #[default(PROTOCOL_VERSION)]
     pub version: i32,
     /// The id that the sender has given to the request, and that the response repeats. Both sides of a connection
     /// may use the same ids.
@@ -53,22 +55,7 @@ pub struct RemotingCommand {
 impl RemotingCommand {
     /// A request with our language and version; the connection that sends it sets the id.
     pub fn request(code: i32) -> Self {
-        Self {
-            code,
-            language: Language::Java,
-            version: PROTOCOL_VERSION,
-            opaque: 0,
-            flag: 0,
-            remark: None,
-            ext: ExtFields::new(),
-            body: Bytes::new(),
-            header: HeaderKind::Json,
-        }
-    }
-
-    /// Takes the command and leaves an empty one.
-    pub(crate) fn take(&mut self) -> Self {
-        std::mem::replace(self, Self::request(0))
+        Self { code, ..Self::default() }
     }
 
     /// A response; the connection that sends it copies id and header kind from the request.

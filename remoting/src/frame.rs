@@ -234,7 +234,7 @@ impl Decoder for FrameCodec {
     type Error = FrameError;
 
     fn decode(&mut self, src: &mut BytesMut) -> Result<Option<RemotingCommand>, FrameError> {
-        let mut command = RemotingCommand::request(0);
+        let mut command = RemotingCommand::default();
         Ok(self.decode_into(src, &mut command)?.then_some(command))
     }
 }

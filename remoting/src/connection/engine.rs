@@ -7,6 +7,7 @@
 
 use std::cell::Cell;
 use std::future::poll_fn;
+use std::mem::take;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -248,10 +249,10 @@ impl<Io: AsyncRead + AsyncWrite + Unpin> Engine<Io> {
     /// Handles the frames that have arrived. Returns whether there was one.
     fn handle_frames(&mut self) -> bool {
         let (mut is_active, mut is_incomplete) = (false, false);
-        let mut received = RECEIVED.take().unwrap_or_else(|| Box::new(RemotingCommand::request(0)));
+        let mut received = RECEIVED.take().unwrap_or_default();
         while self.may_begin_request() {
             match self.codec.decode_into(&mut self.inbox, &mut received) {
-                Ok(true) if received.is_response() => self.calls.complete(received.take()),
+                Ok(true) if received.is_response() => self.calls.complete(take(&mut *received)),
                 Ok(true) => self.begin_request(&mut received),
                 Ok(false) => {
                     is_incomplete = !self.inbox.is_empty();
@@ -285,7 +286,7 @@ impl<Io: AsyncRead + AsyncWrite + Unpin> Engine<Io> {
             }
             return;
         }
-        match self.handler.request(&self.connection, received.take()) {
+        match self.handler.request(&self.connection, take(received)) {
             Reply::Now(answer) => self.answer(request, answer),
             Reply::Later(answer) => self.answers.push(future::join(future::ready(request), answer)),
             Reply::Nothing => {}

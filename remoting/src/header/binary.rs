@@ -61,7 +61,7 @@ pub(crate) fn decode(mut header: &[u8]) -> Result<RemotingCommand, FrameError> {
         opaque: header.get_i32(),
         flag: header.get_i32(),
         header: HeaderKind::Binary,
-        ..RemotingCommand::request(0)
+        ..RemotingCommand::default()
     };
     let remark = text(&mut header, 4, "the remark")?;
     command.remark = (!remark.is_empty()).then(|| remark.to_owned());

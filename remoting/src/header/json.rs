@@ -92,7 +92,7 @@ pub(super) fn set_defaults(command: &mut RemotingCommand) {
 
 /// Reads any header that stock Java reads, also with white space, escapes and unknown keys.
 pub(super) fn read_any(header: &[u8]) -> Result<RemotingCommand, FrameError> {
-    let mut command = RemotingCommand::request(0);
+    let mut command = RemotingCommand::default();
     set_defaults(&mut command);
     let read = serde_json::from_slice(header).and_then(|header| {
         for_each_field(header, |key, value| {

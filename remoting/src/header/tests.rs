@@ -15,7 +15,7 @@ fn decode(mut bytes: BytesMut) -> RemotingCommand {
 }
 
 fn read_json(header: &[u8]) -> Result<RemotingCommand, FrameError> {
-    let mut command = RemotingCommand::request(0);
+    let mut command = RemotingCommand::default();
     json::decode(header, &mut command).map(|()| command)
 }
 
@@ -216,7 +216,7 @@ proptest! {
     #[test]
     fn nothing_of_the_former_command_is_left(commands in prop::collection::vec(command(), 1..8)) {
         let mut bytes: BytesMut = commands.iter().flat_map(encode).collect();
-        let (codec, mut read) = (FrameCodec::default(), RemotingCommand::request(0));
+        let (codec, mut read) = (FrameCodec::default(), RemotingCommand::default());
         for command in &commands {
             prop_assert!(codec.decode_into(&mut bytes, &mut read).unwrap());
             prop_assert_eq!(&read, &decode(encode(command)));
