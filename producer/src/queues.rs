@@ -194,29 +194,20 @@ fn queue_at<'a>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use signpost_client::types::BrokerData;
+    use signpost_testkit::name_cluster;
 
     /// Brokers as (name, ids with addresses, perm, read, write).
     type Row<'a> = (&'a str, &'a [(u64, &'a str)], u32, u32, u32);
 
     fn route(rows: &[Row<'_>]) -> Route {
-        let broker = |(name, addresses, ..): &Row<'_>| BrokerData {
-            broker_name: (*name).into(),
-            broker_addrs: addresses.iter().map(|(id, at)| (*id, (*at).to_owned())).collect(),
-            ..BrokerData::default()
-        };
-        let queues = |(name, _, perm, read, write): &Row<'_>| QueueData {
-            broker_name: (*name).into(),
-            perm: *perm,
-            read_queue_nums: *read,
-            write_queue_nums: *write,
-            topic_sys_flag: 0,
-        };
-        Route {
-            broker_datas: rows.iter().map(broker).collect(),
-            queue_datas: rows.iter().map(queues).collect(),
-            ..Route::default()
+        let brokers: Vec<_> = rows.iter().map(|(name, ..)| (*name, "")).collect();
+        let mut route = name_cluster::route(&brokers);
+        for (n, &(_, addresses, perm, read, write)) in rows.iter().enumerate() {
+            let (broker, queues) = (&mut route.broker_datas[n], &mut route.queue_datas[n]);
+            broker.broker_addrs = addresses.iter().map(|&(id, at)| (id, at.to_owned())).collect();
+            (queues.perm, queues.read_queue_nums, queues.write_queue_nums) = (perm, read, write);
         }
+        route
     }
 
     fn picks(queues: &TopicQueues, count: usize, avoid: &[&str]) -> Vec<String> {
