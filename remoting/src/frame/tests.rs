@@ -4,6 +4,7 @@ use itertools::iproduct;
 use proptest::prelude::*;
 
 use super::*;
+use crate::header::tests::encode;
 use crate::{ExtFields, Language, response};
 
 prop_compose! {
@@ -27,21 +28,13 @@ prop_compose! {
     }
 }
 
-fn encode(commands: &[RemotingCommand]) -> BytesMut {
-    let mut bytes = BytesMut::new();
-    for command in commands {
-        FrameCodec::default().encode(command.clone(), &mut bytes).unwrap();
-    }
-    bytes
-}
-
 proptest! {
     #[test]
     fn commands_round_trip_however_they_arrive(
         commands in prop::collection::vec(command(), 1..4),
         cuts in prop::collection::vec(1_usize..40, 1..20),
     ) {
-        let mut rest = encode(&commands);
+        let mut rest: BytesMut = commands.iter().flat_map(encode).collect();
         let (mut codec, mut inbox, mut read) = (FrameCodec::default(), BytesMut::new(), Vec::new());
         for cut in cuts.iter().cycle() {
             if rest.is_empty() {
@@ -97,7 +90,7 @@ fn the_largest_frame_goes_and_one_byte_more_does_not() {
     let limits = FrameLimits { max_frame_bytes: 4096, ..FrameLimits::default() };
     let mut codec = FrameCodec::new(limits);
     let command = |body: usize| RemotingCommand::request(10).with_body(vec![7; body]);
-    let room = 4096 - encode(&[command(0)]).len();
+    let room = 4096 - encode(&command(0)).len();
     let mut bytes = BytesMut::new();
     codec.encode(command(room), &mut bytes).unwrap();
     assert_eq!(bytes.len(), 4096);
@@ -111,9 +104,9 @@ fn the_largest_frame_goes_and_one_byte_more_does_not() {
 fn a_large_frame_leaves_no_large_buffer_and_the_next_frame_whole() {
     let bodies = [vec![1; REUSED_BYTES_MAX], vec![2; 100]];
     let commands = bodies.clone().map(|body| RemotingCommand::request(103).with_body(body));
-    let (mut codec, mut buffer) = (FrameCodec::default(), encode(&commands));
+    let mut buffer: BytesMut = commands.iter().flat_map(encode).collect();
     for body in bodies {
-        let command = codec.decode(&mut buffer).expect("a frame").expect("whole");
+        let command = FrameCodec::default().decode(&mut buffer).expect("a frame").expect("whole");
         assert!(command.body == body);
     }
     assert!(!buffer.try_reclaim(REUSED_BYTES_MAX));
@@ -142,7 +135,7 @@ fn a_prepared_answer_has_the_same_bytes_and_limits_as_another() {
     for (response, kind, (opaque, body)) in iproduct!([plain, wordy], kinds, contents) {
         let mut answer = response.with_body(body);
         answer.mark_response_to(opaque, kind);
-        let frame = encode(std::slice::from_ref(&answer));
+        let frame = encode(&answer);
         let (whole, header) = (frame.len(), frame.len() - HEADER_START - body.len());
         for (limits, expected) in [
             (FrameLimits { max_frame_bytes: whole, ..roomy }, Some(frame)),

@@ -5,4 +5,4 @@ pub(crate) mod json;
 mod plain;
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

@@ -19,7 +19,7 @@ fn read_json(header: &[u8]) -> Result<RemotingCommand, FrameError> {
     json::decode(header, &mut command).map(|()| command)
 }
 
-fn encode(command: &RemotingCommand) -> BytesMut {
+pub(crate) fn encode(command: &RemotingCommand) -> BytesMut {
     let mut bytes = BytesMut::new();
     FrameCodec::default().encode_into(command, &mut bytes).unwrap();
     bytes
