@@ -1,6 +1,10 @@
 //! The language a peer says it is written in (RocketMQ `LanguageCode`).
 
+use strum::{EnumString, FromRepr, IntoStaticStr};
+
 /// Language of the program that wrote a command: a name in JSON headers, a number in binary ones.
+#[derive(EnumString, FromRepr, IntoStaticStr)]
+#[strum(serialize_all = "UPPERCASE")]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub enum Language {
     /// `JAVA`, 0. We call ourselves so, because peers before 4.9.4 do not know `RUST`.
@@ -31,38 +35,21 @@ pub enum Language {
     /// `RUST`, 12 (known to RocketMQ since 4.9.4).
     Rust,
     /// `NODE_JS`, 13 (known to RocketMQ since 5.3).
+    #[strum(serialize = "NODE_JS")]
     NodeJs,
     /// A name or number that this table does not have; accepted, and written as `OTHER`.
     Unknown,
 }
 
-/// Every language with its name; the position is its number.
-const TABLE: [(Language, &str); 14] = [
-    (Language::Java, "JAVA"),
-    (Language::Cpp, "CPP"),
-    (Language::DotNet, "DOTNET"),
-    (Language::Python, "PYTHON"),
-    (Language::Delphi, "DELPHI"),
-    (Language::Erlang, "ERLANG"),
-    (Language::Ruby, "RUBY"),
-    (Language::Other, "OTHER"),
-    (Language::Http, "HTTP"),
-    (Language::Go, "GO"),
-    (Language::Php, "PHP"),
-    (Language::Oms, "OMS"),
-    (Language::Rust, "RUST"),
-    (Language::NodeJs, "NODE_JS"),
-];
-
 impl Language {
     /// The language of this number, [`Language::Unknown`] past the table.
     pub fn from_code(code: u8) -> Self {
-        TABLE.get(usize::from(code)).map_or(Self::Unknown, |(language, _)| *language)
+        Self::from_repr(code.into()).unwrap_or(Self::Unknown)
     }
 
     /// The language of this name, [`Language::Unknown`] when the table does not have it.
     pub fn from_name(name: &str) -> Self {
-        TABLE.iter().find(|(_, known)| *known == name).map_or(Self::Unknown, |(l, _)| *l)
+        name.parse().unwrap_or(Self::Unknown)
     }
 
     /// The language with this name or number, as JSON headers may have it.
@@ -80,7 +67,7 @@ impl Language {
 
     /// The name for JSON headers.
     pub fn name(self) -> &'static str {
-        TABLE[usize::from(self.code())].1
+        Self::from_code(self.code()).into()
     }
 }
 
@@ -90,9 +77,10 @@ mod tests {
 
     #[test]
     fn numbers_and_names_agree_with_the_table() {
-        for (code, (language, name)) in TABLE.into_iter().enumerate() {
-            assert_eq!(usize::from(language.code()), code);
-            assert_eq!(Language::from_code(language.code()), language);
+        let names = "JAVA CPP DOTNET PYTHON DELPHI ERLANG RUBY OTHER HTTP GO PHP OMS RUST NODE_JS";
+        for (code, name) in (0..).zip(names.split(' ')) {
+            let language = Language::from_code(code);
+            assert_eq!(language.code(), code);
             assert_eq!(Language::from_name(name), language);
             assert_eq!(language.name(), name);
         }
