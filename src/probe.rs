@@ -9,13 +9,14 @@ use signpost_client::{Dial, Secret};
 use signpost_local::http::{Answer, ReplicaDialer, read_status};
 use signpost_remoting::{Client, ClientOptions, ExtFields, RemotingCommand, request};
 
+use crate::serve::namesrv::{HTTP_PORT, REMOTING_PORT};
 use crate::units::{host_of, is_loopback, port_of};
 
 /// How long something may take to show which protocol it speaks.
 const PROTOCOL_PATIENCE: Duration = Duration::from_millis(500);
 
 /// By default, and in `signpost dev`, the port of RocketMQ's protocol is this much above HTTP's.
-const REMOTING_ABOVE_HTTP: u16 = 1000;
+const REMOTING_ABOVE_HTTP: u16 = REMOTING_PORT - HTTP_PORT;
 
 /// Asks single replicas over the same connections as the client.
 pub(crate) struct Prober {
@@ -58,8 +59,8 @@ impl Prober {
                         port => format!("; try {}:{port}", host_of(replica)),
                     };
                     wrong.push(format!(
-                        "{replica} is a port of RocketMQ's own protocol (9876 by default), and HTTP is needed here \
-                         (8876 by default){probably}"
+                        "{replica} is a port of RocketMQ's own protocol ({REMOTING_PORT} by default), and HTTP is \
+                         needed here ({HTTP_PORT} by default){probably}"
                     ));
                 }
                 _ => {}

@@ -11,13 +11,12 @@ use tokio::time::timeout;
 
 use super::Verdict;
 use crate::cli::Command;
-use crate::serve::{broker, namesrv};
+use crate::serve::broker;
+use crate::serve::namesrv::{self, HTTP_PORT, REMOTING_PORT};
 use crate::units::{exact_duration, host_of, is_every_address, is_loopback, port_of};
 
 /// How long a name may take to be resolved.
 const LOOKUP_PATIENCE: Duration = Duration::from_secs(3);
-/// Where RocketMQ's own protocol is served by default.
-const REMOTING_PORT: &str = "9876";
 
 /// Adds to the verdict what it finds for this service.
 pub(super) async fn look(command: &Command, found: &mut Verdict) {
@@ -93,11 +92,11 @@ async fn of_replica(options: &namesrv::NamesrvArgs, found: &mut Verdict) {
 async fn of_broker(options: &broker::BrokerArgs, found: &mut Verdict) {
     // A start has refused them if they cannot be read.
     let replicas = options.replicas().unwrap_or_default();
-    let remoting = replicas.iter().filter(|replica| port_of(replica) == REMOTING_PORT);
+    let remoting = replicas.iter().filter(|replica| port_of(replica) == REMOTING_PORT.to_string());
     found.warnings.extend(remoting.map(|replica| {
         format!(
             "namesrv: {replica} has the port of RocketMQ's protocol; this broker speaks HTTP with \
-             the name cluster, on port 8876 by default"
+             the name cluster, on port {HTTP_PORT} by default"
         )
     }));
     let advertised = options.config.advertise.as_ref().unwrap_or(&options.config.listen);

@@ -10,7 +10,7 @@ use signpost_options::{parse_duration, parse_host_port};
 use crate::failure::{FAILED, Failure, OK};
 use crate::output::{self, Format};
 use crate::probe::from_this_machine;
-use crate::serve::namesrv::HTTP_ADDR;
+use crate::serve::namesrv::HTTP_PORT;
 
 /// Asks the replica on this machine whether it is healthy
 ///
@@ -23,7 +23,8 @@ pub(crate) struct HealthArgs {
     #[arg(value_enum, default_value = "ready")]
     check: HealthCheck,
     /// Where the replica serves HTTP; 0.0.0.0 and [::] mean this machine
-    #[arg(long, value_name = "HOST:PORT", default_value = HTTP_ADDR, value_parser = parse_host_port)]
+    #[arg(long, value_name = "HOST:PORT", default_value = format!("0.0.0.0:{HTTP_PORT}"),
+          value_parser = parse_host_port)]
     pub(crate) http_addr: String,
     /// How long the replica may take to answer
     #[arg(long, value_name = "DURATION", default_value = "2s", value_parser = parse_duration)]

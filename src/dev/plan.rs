@@ -8,15 +8,13 @@ use std::time::Duration;
 use signpost_local::plan::{CommandOptions, ReplicaPlan, on_any_disk, options, replica_name};
 
 use super::security::SecurityFiles;
+use crate::serve::namesrv::{HTTP_PORT, PEER_PORT, REMOTING_PORT};
 use crate::units::exact_duration;
 
 pub(crate) const REPLICAS: [u64; 3] = [1, 2, 3];
 pub(crate) const BROKERS: [&str; 2] = ["broker-a", "broker-b"];
 
-/// Ports of replica 1; those of the next one are 10 higher.
-const REMOTING_PORT: u16 = 9876;
-const HTTP_PORT: u16 = 8876;
-const PEER_PORT: u16 = 7876;
+/// Replica 1 has the default ports; those of the next one are this much higher.
 const REPLICA_STEP: u16 = 10;
 const BROKER_PORTS: [u16; 2] = [10911, 10921];
 

@@ -36,8 +36,10 @@ pub(crate) const RAFT_DIR: &str = "raft";
 /// could still answer, and until it has stopped nobody can start it again.
 const FAILED_DRAIN: Duration = Duration::from_millis(200);
 
-/// Where a replica serves HTTP by default.
-pub(crate) const HTTP_ADDR: &str = "0.0.0.0:8876";
+/// A replica serves on these ports by default.
+pub(crate) const REMOTING_PORT: u16 = 9876;
+pub(crate) const HTTP_PORT: u16 = 8876;
+pub(crate) const PEER_PORT: u16 = 7876;
 
 /// Runs one replica of the name service
 ///
@@ -58,15 +60,15 @@ pub(crate) struct NamesrvArgs {
     pub(crate) data_dir: PathBuf,
     /// Where to serve RocketMQ's own protocol: stock brokers, clients and tools. Opens when this
     /// replica has data for the first time
-    #[arg(long, value_name = "HOST:PORT", default_value = "0.0.0.0:9876",
+    #[arg(long, value_name = "HOST:PORT", default_value = format!("0.0.0.0:{REMOTING_PORT}"),
           value_parser = parse_host_port)]
     pub(crate) remoting_addr: String,
     /// Where to serve the HTTP API and metrics
-    #[arg(long, value_name = "HOST:PORT", default_value = HTTP_ADDR,
+    #[arg(long, value_name = "HOST:PORT", default_value = format!("0.0.0.0:{HTTP_PORT}"),
           value_parser = parse_host_port)]
     pub(crate) http_addr: String,
     /// Where to serve the other replicas (Raft)
-    #[arg(long, value_name = "HOST:PORT", default_value = "0.0.0.0:7876",
+    #[arg(long, value_name = "HOST:PORT", default_value = format!("0.0.0.0:{PEER_PORT}"),
           value_parser = parse_host_port)]
     pub(crate) peer_addr: String,
     /// All replicas that bootstrap the cluster, this one too, with their peers' ports:
