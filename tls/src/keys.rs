@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use arc_swap::ArcSwap;
+use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::ServerCertVerifier as _;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
@@ -39,7 +40,7 @@ pub(crate) struct Loaded {
     pub(crate) server: Option<Arc<ServerConfig>>,
     /// `None` means that no authority is trusted, so that no client has a name.
     pub(crate) clients: Option<Arc<dyn ClientCertVerifier>>,
-    roots: Option<Arc<RootCertStore>>,
+    servers: Option<Arc<WebPkiServerVerifier>>,
     own: Option<Arc<CertifiedKey>>,
     /// The settings of outgoing connections for each [`ServerCheck`], made when they are first needed. Connections that
     /// share them can resume each other's sessions.
@@ -119,7 +120,7 @@ impl TlsKeys {
     /// Whether an authority is trusted.
     #[must_use]
     pub fn can_verify(&self) -> bool {
-        self.0.load().roots.is_some()
+        self.0.load().servers.is_some()
     }
 
     /// Why replicas that trust the same authorities would refuse this certificate, as a server's or as a client's.
@@ -128,13 +129,13 @@ impl TlsKeys {
     pub fn replica_problem(&self) -> Option<String> {
         let loaded = self.loaded();
         let (own, others) = loaded.own.as_ref()?.cert.split_first()?;
-        let (roots, clients) = loaded.roots.clone().zip(loaded.clients.as_ref())?;
+        let (servers, clients) = loaded.servers.as_ref().zip(loaded.clients.as_ref())?;
         let time = UnixTime::since_unix_epoch(self.begins()?.duration_since(UNIX_EPOCH).ok()?);
         let Some(name) = replica_name_in(own) else {
             return Some(format!("it is for {:?}, and not for a replica", dns_names(own)));
         };
-        let verified = ServerAnywhere::replica(roots)
-            .and_then(|servers| servers.verify_server_cert(own, others, &name, &[], time))
+        let verified = servers
+            .verify_server_cert(own, others, &name, &[], time)
             .and_then(|_| clients.verify_client_cert(own, others, time));
         verified.err().map(|error| format!("the trusted authorities do not accept it ({error})"))
     }
@@ -148,7 +149,7 @@ impl Loaded {
     fn parse(files: &TlsFiles, bytes: [Vec<u8>; 3]) -> Result<Self, TlsError> {
         let [certificate, key, authority] = &bytes;
         let mut validities = Vec::new();
-        let (mut roots, mut clients, mut own) = (None, None, None);
+        let (mut servers, mut clients, mut own) = (None, None, None);
         if let Some(path) = &files.authority {
             let trusted = certificates(path, authority)?;
             validities.extend(trusted.iter().filter_map(validity_of));
@@ -159,7 +160,8 @@ impl Loaded {
             let verifier = WebPkiClientVerifier::builder_with_provider(trusted.clone(), provider());
             let verifier = verifier.allow_unauthenticated().build();
             clients = Some(verifier.map_err(|error| rustls::Error::General(error.to_string()))?);
-            roots = Some(trusted);
+            let verifier = WebPkiServerVerifier::builder_with_provider(trusted, provider()).build();
+            servers = Some(verifier.map_err(|error| rustls::Error::General(error.to_string()))?);
         }
         if let (Some(path), Some(key_path)) = (&files.certificate, &files.key) {
             let chain = certificates(path, certificate)?;
@@ -169,7 +171,7 @@ impl Loaded {
         let server = own.as_ref().map(|own| server_config(own, clients.clone()));
         let server = server.transpose()?.map(Arc::new);
         let (files, outgoing) = (files.clone(), Default::default());
-        Ok(Self { files, bytes, server, clients, roots, own, outgoing, validities })
+        Ok(Self { files, bytes, server, clients, servers, own, outgoing, validities })
     }
 
     /// The settings of outgoing connections.
@@ -179,13 +181,13 @@ impl Loaded {
             return Ok(Arc::clone(config));
         }
         let none = || rustls::Error::General("no authority is given that could be trusted".into());
-        let trusted = self.roots.clone().ok_or_else(none);
+        let trusted = self.servers.clone().ok_or_else(none);
         let builder = ClientConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()?;
         let builder = match check {
-            ServerCheck::Host => builder.with_root_certificates(trusted?),
+            ServerCheck::Host => builder.with_webpki_verifier(trusted?),
             ServerCheck::Replica => {
-                let verifier = Arc::new(ServerAnywhere::replica(trusted?)?);
+                let verifier = Arc::new(ServerAnywhere::Replica(trusted?));
                 builder.dangerous().with_custom_certificate_verifier(verifier)
             }
             ServerCheck::Nothing => {

@@ -7,10 +7,7 @@ use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, Server
 use rustls::crypto::{CryptoProvider, ring, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::{
-    CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore,
-    SignatureScheme,
-};
+use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 
 use crate::names::replica_name_in;
 
@@ -88,13 +85,6 @@ pub(crate) enum ServerAnywhere {
     /// The replicas of the trusted authority.
     Replica(Arc<WebPkiServerVerifier>),
     Any,
-}
-
-impl ServerAnywhere {
-    pub(crate) fn replica(roots: Arc<RootCertStore>) -> Result<Self, Error> {
-        let verifier = WebPkiServerVerifier::builder_with_provider(roots, provider()).build();
-        verifier.map(Self::Replica).map_err(|error| Error::General(error.to_string()))
-    }
 }
 
 impl ServerCertVerifier for ServerAnywhere {
