@@ -132,23 +132,19 @@ async fn a_revoked_proof_proves_nothing_from_its_index_on() {
 
     // Replicas know this registration by its hash when it comes again.
     let broker = ScriptedBroker::start("signed", &cluster.name_servers()).await;
+    let registration = broker.described(0).registration();
     let [signed_by_old, signed_by_new] = [&old, &new].map(|key| certificates.signing_client(key));
     for server in cluster.name_servers().repeat(3) {
-        done(&signed_by_old, server, broker.described(0).registration())
-            .await
-            .expect("its key holds");
+        done(&signed_by_old, server, registration.clone()).await.expect("its key holds");
     }
     let label = format!("key:{}", signing_key(&old).access_key);
     ops.remove_proof("signer", &label).await.expect("revoked");
     for server in cluster.name_servers() {
-        let refusal =
-            done(&signed_by_old, server, broker.described(0).registration()).await.unwrap_err();
+        let refusal = done(&signed_by_old, server, registration.clone()).await.unwrap_err();
         assert!(refusal.starts_with("code 16: access denied by Signpost: "), "{refusal}");
     }
     for server in cluster.name_servers() {
-        done(&signed_by_new, server, broker.described(0).registration())
-            .await
-            .expect("the new key holds");
+        done(&signed_by_new, server, registration.clone()).await.expect("the new key holds");
     }
 }
 
