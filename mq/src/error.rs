@@ -71,14 +71,22 @@ pub enum Error {
     },
 }
 
-/// What repeated failures have in common. Their texts may differ each time.
-pub(crate) type FailureKind = (Discriminant<Error>, Option<i32>);
+/// The kinds and response codes of the failures since the last success. Their texts may differ each time.
+#[derive(Default)]
+pub(crate) struct Failures(Vec<(Discriminant<Error>, Option<i32>)>);
+
+impl Failures {
+    /// Notes an outcome, and returns the error if it is the first of its kind. At most eight kinds count.
+    pub(crate) fn if_new<'a>(&mut self, error: Option<&'a Error>) -> Option<&'a Error> {
+        if error.is_none() {
+            self.0.clear();
+        }
+        let kind = (discriminant(error?), error?.code());
+        error.filter(|_| self.0.len() < 8 && !self.0.contains(&kind)).inspect(|_| self.0.push(kind))
+    }
+}
 
 impl Error {
-    pub(crate) fn kind(&self) -> FailureKind {
-        (discriminant(self), self.code())
-    }
-
     pub(crate) fn malformed(address: &str, problem: impl fmt::Display) -> Self {
         Self::Malformed { address: address.to_owned(), problem: problem.to_string() }
     }

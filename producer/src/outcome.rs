@@ -51,7 +51,7 @@ pub enum SendError {
         attempts: Vec<Attempt>,
     },
     /// The message may have been stored.
-    #[error("may or may not have been sent: the last attempt: {cause}")]
+    #[error("may or may not have been sent: last error: {cause}")]
     Unknown {
         /// What went wrong last.
         cause: Cause,

@@ -19,7 +19,7 @@ use super::window::{Ticket, Window};
 use super::{Delivery, Received};
 use crate::brokers::{Brokers, QueueCalls, StartFrom};
 use crate::client::Client;
-use crate::error::{Error, FailureKind};
+use crate::error::{Error, Failures};
 
 /// What the tasks of one consumer share.
 pub(super) struct Shared {
@@ -57,12 +57,7 @@ impl Shared {
         let status = |held: &Arc<HeldQueue>| {
             let (queue, progress) = (MessageQueue::clone(&held.queue), held.progress());
             let state = held.state.lock();
-            QueueStatus {
-                queue,
-                progress,
-                end: state.end,
-                problem: state.problem.clone().unzip().1,
-            }
+            QueueStatus { queue, progress, end: state.end, problem: state.problem.clone() }
         };
         self.queues().iter().map(status).collect()
     }
@@ -151,7 +146,8 @@ pub(super) struct State {
     pub(super) request: RequestToken,
     pub(super) awaited: Option<Awaited>,
     pub(super) end: Option<i64>,
-    problem: Option<(FailureKind, String)>,
+    problem: Option<String>,
+    failures: Failures,
     /// The master that the routes named last.
     address: Option<String>,
     is_in_inbox: bool,
@@ -258,11 +254,11 @@ impl HeldQueue {
         (state.is_current && self.is_ours(&state)).then(|| state.window.progress())
     }
 
-    /// Notes how a request has ended. A failure is logged unless the one before it was of the same kind.
+    /// Notes how a request has ended. Each kind of failure is logged once, until a request succeeds.
     pub(super) fn note(&self, error: Option<&Error>) {
-        let problem = error.map(|error| (error.kind(), error.to_string()));
-        let (before, _) = std::mem::replace(&mut self.state.lock().problem, problem).unzip();
-        if let Some(error) = error.filter(|error| before != Some(error.kind())) {
+        let mut state = self.state.lock();
+        state.problem = error.map(ToString::to_string);
+        if let Some(error) = state.failures.if_new(error) {
             let (group, queue) = (&self.shared.settings.group, &self.queue);
             tracing::warn!(group, %queue, %error, "a queue cannot be consumed now: will try again");
         }

@@ -26,7 +26,7 @@ use super::builder::Settings;
 use super::held::Shared;
 use super::reader;
 use crate::brokers::{StartFrom, about_group, command, offset_table};
-use crate::error::Error;
+use crate::error::{Error, Failures};
 use crate::topics::readable;
 
 /// How often the shares are computed without a notice, and how old a heartbeat may be then. Brokers forget a member
@@ -86,24 +86,24 @@ impl Member {
     }
 
     async fn follow_changes(&mut self, started: oneshot::Sender<Result<(), Error>>) {
-        let (mut started, mut failure) = (Some(started), None);
+        let (mut started, mut failures) = (Some(started), Failures::default());
         let mut changes = self.shared.routes.changes();
         loop {
             let table = Arc::clone(&changes.borrow_and_update());
             let heard = self.send_heartbeats(&table).await;
             let outcome = heard.and(self.rebalance(&table).await);
-            if let Some(error) = outcome.as_ref().err().filter(|new| failure != Some(new.kind())) {
+            if let Some(error) = failures.if_new(outcome.as_ref().err()) {
                 let group = &self.shared.settings.group;
                 tracing::warn!(group, %error, "a broker does not take this member: will try again");
             }
-            failure = outcome.as_ref().err().map(Error::kind);
+            let has_failed = outcome.is_err();
             if let Some(started) = started.take() {
                 // One broker that is down does not keep the program from starting.
                 let _ = started.send(if self.joined.is_empty() { outcome } else { Ok(()) });
             }
             sleep(ROUND_MIN).await;
             tokio::select! {
-                () = sleep(if failure.is_some() { ROUND_AFTER_FAILURE } else { ROUND }) => {}
+                () = sleep(if has_failed { ROUND_AFTER_FAILURE } else { ROUND }) => {}
                 () = self.notices.changed.notified() => {}
                 Ok(()) = changes.changed() => {}
                 // The queue may be ours again, and can be taken only now.
