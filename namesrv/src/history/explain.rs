@@ -45,6 +45,13 @@ pub(crate) fn explain(
             findings.extend(of_queues(tables, topic, broker, queues));
         }
     }
+    for (broker, count) in tables.order_conf(topic) {
+        if tables.queue(topic, broker).is_some_and(|row| row.queues.write_queues < count) {
+            let effect = "with --order-messages, sends to the others can fail";
+            let detail = format!("{broker} has fewer queues than ORDER_TOPIC_CONFIG: {effect}");
+            findings.push(finding("order-config", Some(broker), detail, None));
+        }
+    }
     findings.extend(of_former_brokers(tables, topic));
     findings.extend(of_lone_slaves(tables, topic));
     let named = findings.iter().filter_map(|finding| finding.broker.as_deref());
@@ -152,10 +159,6 @@ fn of_queues(
         }
     } else if write_queues == 0 {
         add("no-write-queues", format!("on {broker} it has no queues to write"), None);
-    }
-    if tables.ordered_queues(topic, broker) > write_queues {
-        let what = "but its ORDER_TOPIC_CONFIG has more: producers that follow that can fail";
-        add("order-config", format!("on {broker} it has {write_queues} queues, {what}"), None);
     }
     if perm & READ == 0 {
         add("write-only", format!("on {broker} its perm is {perm}: nobody may read"), None);

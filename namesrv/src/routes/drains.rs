@@ -50,15 +50,15 @@ impl RouteTables {
     /// the route's order configuration, or the mapping of a static topic, gives it a queue.
     pub(crate) fn is_pinned_to(&self, topic: &str, broker: &str, with_order_conf: bool) -> bool {
         let mapping = self.queue(topic, broker).and_then(|row| row.mapping.as_ref());
-        with_order_conf && self.ordered_queues(topic, broker) > 0
+        with_order_conf && self.order_conf(topic).any(|(name, count)| name == broker && count > 0)
             || mapping.is_some_and(|mapping| !mapping.curr_id_map.is_empty())
     }
 
-    /// How many queues the topic's order configuration gives this broker.
-    pub(crate) fn ordered_queues(&self, topic: &str, broker: &str) -> u32 {
+    /// The brokers in a topic's order configuration, each with its number of queues.
+    pub(crate) fn order_conf(&self, topic: &str) -> impl Iterator<Item = (&str, u32)> {
         let conf = self.kv(ORDER_TOPIC_CONFIG, topic).map_or("", |row| &row.value);
-        let queues = |part: &str| part.strip_prefix(broker)?.strip_prefix(':')?.trim().parse().ok();
-        conf.split(';').filter_map(queues).max().unwrap_or(0)
+        let parts = conf.split(';').map(|part| part.split(':'));
+        parts.filter_map(|mut fields| Some((fields.next()?, fields.next()?.trim().parse().ok()?)))
     }
 
     pub(super) fn change_drain(

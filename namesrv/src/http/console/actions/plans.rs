@@ -116,8 +116,8 @@ pub(super) fn put_topic(fields: &Fields, tables: &RouteTables) -> Checked<Plan> 
         @if after.iter().any(hides_messages) {
             p.note.warn { "Consumers will not read all queues that producers write, or have written: messages there stay unread." }
         }
-        @if after.iter().any(|(broker, new)| tables.ordered_queues(topic, broker) > new.write_queues) {
-            p.note.warn { "The topic's ORDER_TOPIC_CONFIG has more queues. Change it first, or sends of producers that follow it can fail." }
+        @if tables.order_conf(topic).any(|(broker, count)| after.get(broker).is_some_and(|new| new.write_queues < count)) {
+            p.note.warn { "The topic's ORDER_TOPIC_CONFIG has more queues. With --order-messages, sends to them can fail." }
         }
     };
     let call =
