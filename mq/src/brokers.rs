@@ -314,7 +314,7 @@ mod tests {
         let table = offset_table::<i64>(body).unwrap();
         let table: Vec<_> = table.iter().map(|(queue, at)| (queue.to_string(), *at)).collect();
         assert_eq!(table, [("T@a}:3".to_owned(), 17), ("T@b:0".to_owned(), 0)]);
-        assert_eq!(offset_table::<i64>(br#"{"consumeTps":0.0,"offsetTable":{}}"#), Ok(vec![]));
+        assert_eq!(offset_table::<i64>(br#"{"consumeTps":0.0,"offsetTable" : { }}"#), Ok(vec![]));
         for end in 0..body.len() {
             assert!(offset_table::<i64>(&body[..end]).is_err(), "cut at {end}");
         }

@@ -159,12 +159,13 @@ pub fn from_body<T: DeserializeOwned>(body: &[u8]) -> serde_json::Result<T> {
     let (mut json, mut copied, mut depth) = (Vec::with_capacity(body.len()), 0, 0_usize);
     for (at, byte) in outside_strings(body).filter(|(_, byte)| b"{}:,".contains(byte)) {
         let (before, after) = (body[..at].trim_ascii_end(), body[at + 1..].trim_ascii_start());
-        let is_table = before.ends_with(b"\"offsetTable\":");
+        let name = before.strip_suffix(b":").unwrap_or_default().trim_ascii_end();
+        let is_table = name.ends_with(b"\"offsetTable\"");
         let text;
         (text, depth) = match (byte, depth) {
             (b'{', 0) if is_table => (if after.starts_with(b"}") { "[" } else { "[[" }, 1),
             (b':', 1) => (",", 1),
-            (b',', 1) => ("],[", 1),
+            (b',', 1) if after.starts_with(b"{") => ("],[", 1),
             (b'}', 1) => (if before.ends_with(b"{") { "]" } else { "]]" }, 0),
             (b'{', 1..) => ("{", depth + 1),
             (b'}', 2..) => ("}", depth - 1),

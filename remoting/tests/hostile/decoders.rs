@@ -160,6 +160,9 @@ fn client_bodies() -> Vec<Decoder> {
         |b: &[u8]| stats::members_offsets(&[("@".into(), b.into())].into()).contains(&b'@');
     let offsets = r#"{"messageQueueTable":{{"brokerName":"b\"}","queueId":0,"topic":"T"}:5}}"#;
     all.push(decoder("a consumer's offsets", Form::Json, has_member, offsets));
+    let is_read = |b: &[u8]| stats::from_body::<stats::OffsetTable<i64>>(b).is_ok();
+    let reset = offsets.replace("messageQueueTable", "offsetTable");
+    all.push(decoder("a table of offsets", Form::Json, is_read, reset));
     all
 }
 
