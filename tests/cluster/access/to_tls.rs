@@ -21,7 +21,7 @@ const PORTS: [&str; 3] = ["peer-tls", "http-tls", "remoting-tls"];
 
 #[tokio::test]
 async fn a_cluster_goes_from_plain_text_to_tls_alone_replica_by_replica() {
-    let settings = Settings::default().allow("TLS with another replica fails").allow_refusals();
+    let settings = Settings::default();
     let (certificates, cluster) = tokio::join!(Certificates::create(), Cluster::start(settings));
     let dir = certificates.issue("client reader").await;
 
@@ -67,13 +67,18 @@ async fn a_cluster_goes_from_plain_text_to_tls_alone_replica_by_replica() {
     let replicas = cluster.namesrv().replace("http:", "https:");
     let line = format!("cluster status --namesrv {replicas} --tls-dir {}", dir.display());
     signpost(&line, &[]).await.ok();
+}
 
-    let foreign = Certificates::create().await;
-    cluster.kill_all();
-    cluster.give_option(last, "tls-dir", foreign.dir(&format!("replica {last}")).display());
-    cluster.launch(first);
-    cluster.launch(last);
-    cluster.take(last).says("its certificate is not from a trusted authority").await;
+#[tokio::test]
+async fn replicas_with_different_authorities_say_so() {
+    let cluster = Cluster::prepare(Settings::default().allow("TLS with").allow_refusals()).await;
+    let authorities = [Certificates::create().await, Certificates::create().await];
+    for (id, authority) in (1..).zip(&authorities) {
+        cluster.give_option(id, "tls-dir", authority.dir(&format!("replica {id}")).display());
+        cluster.give_option(id, "peer-tls", "tls");
+        cluster.launch(id);
+    }
+    cluster.take(1).says("its certificate is not from a trusted authority").await;
 }
 
 /// From now on it serves TLS and plain text.

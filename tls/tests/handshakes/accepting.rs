@@ -3,6 +3,7 @@
 use std::io::ErrorKind;
 use std::time::{Duration, SystemTime};
 
+use signpost_tls::issue::Authority;
 use signpost_tls::{AcceptedStream, ServerCheck, TlsClient, replica_name};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, copy, split};
 use tokio::time::Instant;
@@ -30,12 +31,14 @@ async fn a_client_has_the_names_that_the_authority_has_certified() {
 #[tokio::test]
 async fn a_port_for_replicas_refuses_everybody_else() {
     let (authority, foreign) = (TestAuthority::new(), TestAuthority::new());
+    let (unlisted, issued) = Authority::create("another name", DAY).expect("an authority");
     let server = authority.keys(&[&replica_name(1)]);
     for (client, refusal) in [
         (authority.keys(&[&replica_name(2)]), None),
         (authority.keys(&["broker-a.example"]), Some("not that of a replica")),
         (foreign.keys(&[&replica_name(2)]), Some("not trusted")),
         (authority.trust(), Some("no certificate")),
+        (TestAuthority::of(unlisted, &issued.certificate).keys(&["a"]), Some("no certificate")),
     ] {
         let (near, far) = connection();
         let accepted = AcceptedStream::from_replica(far, server.clone());
