@@ -7,6 +7,8 @@ use std::path::Path;
 
 use ring::rand::{Random, SystemRandom, generate};
 
+pub(crate) const EXISTS: &str = "is there already, and is not overwritten";
+
 /// The key with which replicas encrypt the signing keys of others. `signpost certs` puts this file beside a replica's
 /// certificate, where `signpost namesrv` looks for it.
 pub(crate) const SECRETS_KEY_FILE: &str = "secrets.key";
@@ -36,7 +38,7 @@ pub(crate) fn write_new(path: &Path, text: &str, readers: Readers) -> io::Result
     };
     written().map_err(|error| {
         let why = match error.kind() {
-            io::ErrorKind::AlreadyExists => "is there already, and is not overwritten".to_owned(),
+            io::ErrorKind::AlreadyExists => EXISTS.to_owned(),
             _ => format!("cannot be written: {error}"),
         };
         io::Error::new(error.kind(), format!("{} {why}", path.display()))

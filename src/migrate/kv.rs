@@ -193,8 +193,9 @@ pub(super) async fn export(
     if let Some(file) = &options.out {
         let plan = CopyPlan::new(&file.display().to_string(), &wanted, &KvConfig::new(), how);
         let outcome = Outcome::new(&wanted, vec![plan], how);
-        // An existing file is refused without a write, in a dry run too.
-        if !how.dry_run || file.exists() {
+        if file.symlink_metadata().is_ok() {
+            return Err(Failure::failed(format!("{} {}", file.display(), secrets::EXISTS)));
+        } else if !how.dry_run {
             // With an empty ORDER_TOPIC_CONFIG, brokers of 4.9 would mark all their topics as not ordered.
             let mut filled = wanted.clone();
             filled.retain(|_, values| !values.is_empty());

@@ -128,7 +128,7 @@ impl Service {
         let position = LogPosition::of(&request.ext)?;
         if position.is_none() {
             names::check_topic(&name)?;
-            // `mqadmin deleteSubGroup` asks all members, and stops at a refusal. A slave follows its master's log.
+            // `mqadmin deleteSubGroup` of 5.5.0 asks all members, and stops at a refusal. A slave follows its master's log.
             if self.is_slave()
                 && (name.starts_with(RETRY_PREFIX) || name.starts_with(DEAD_LETTER_PREFIX))
             {
