@@ -67,8 +67,9 @@ async fn a_one_way_send_is_stored_though_its_sender_hangs_up_at_once() {
     let mut stream = tokio::net::TcpStream::connect(stage.broker.addr()).await.unwrap();
     stream.write_all(&frames(&[request])).await.unwrap();
     drop(stream);
-    // Its topic is created first, and the name cluster is told; by then the request has been read.
-    stage.names.until("topic created", |tables| !tables.patches.is_empty()).await;
+    // The send waits until its topic is in the routes. A stop before that would take it out of them.
+    stage.names.until("topic created", |tables| tables.topics().contains_key("New")).await;
+    stage.consumer(&["New"]).await.first("New", 0, 0).await;
     let bodies: Vec<_> = stage.stop().await.into_iter().map(|message| message.body).collect();
     assert_eq!(bodies, ["first"]);
 }
