@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use signpost_remoting::send::{SendHeader, SendResponse, TOPIC_LIMIT, UNKNOWN_QUEUE};
+use signpost_remoting::signature::ACL_REFUSAL;
 use signpost_remoting::{RemotingCommand, request, response};
 use tokio::time::Instant;
 
@@ -123,6 +124,7 @@ pub(crate) fn may_have_stored(cause: &Cause) -> bool {
         Cause::Transport { error, .. } => !error.is_definite(),
         Cause::Broker { remark, .. } if remark.starts_with(UNKNOWN_QUEUE) => false,
         Cause::Broker { remark, .. } if remark.ends_with(TOPIC_LIMIT) => false,
+        Cause::Broker { remark, .. } if remark.starts_with(ACL_REFUSAL) => false,
         Cause::Broker { code, .. } => !is_before_storing(*code),
         // The response code says that the message is stored. A retry would store it twice, so there is none.
         Cause::Answer { .. } => true,

@@ -15,6 +15,8 @@ use crate::RemotingCommand;
 
 /// The secret of the keys in RocketMQ's sample files. Everybody knows it.
 pub const SHIPPED_SECRET: &str = "12345678";
+/// A broker of 4.9 refuses a missing or wrong signature with `SYSTEM_ERROR` and a remark that begins like this.
+pub const ACL_REFUSAL: &str = "org.apache.rocketmq.acl.common.AclException";
 /// The field that names the key.
 const ACCESS_KEY: &str = "AccessKey";
 /// The field with the signature, the only one that no signature covers.

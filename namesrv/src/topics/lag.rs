@@ -12,10 +12,11 @@ use serde::Deserialize;
 use signpost_raft::blocking::{LARGE_BYTES, run_blocking_if};
 use signpost_remoting::body::stats::{self, OffsetTable, Progress};
 use signpost_remoting::broker::BrokerConsumeStatsHeader;
-use signpost_remoting::{RemotingCommand, request, response};
+use signpost_remoting::{RemotingCommand, request};
 use tokio::time::{Instant, timeout_at};
 
 use super::holders::Reach;
+use super::locked::refusal;
 use crate::errors::ServiceError;
 use crate::routes::RouteTables;
 use crate::service::NameService;
@@ -93,9 +94,8 @@ impl NameService {
         let answer = client.invoke(&address, command.with_ext(header.to_ext()), PATIENCE).await;
         let answer = answer
             .map_err(|error| format!("it does not answer at {address}: {}", error.cause()))?;
-        if answer.code != response::SUCCESS {
-            let remark = answer.remark.unwrap_or_else(|| format!("code {}", answer.code));
-            return Err(format!("it refuses: {}", cut(remark.trim())));
+        if let Some(why) = refusal(&answer) {
+            return Err(cut(&why));
         }
         run_blocking_if(answer.body.len() >= LARGE_BYTES, || read(&answer.body))
     }

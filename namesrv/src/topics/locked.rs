@@ -11,6 +11,7 @@ use signpost_raft::machine::{Index, Term};
 use signpost_remoting::broker::{CHANGE_CLUSTER, CHANGE_INDEX, CreateTopicHeader, TopicHeader};
 use signpost_remoting::client::Cause;
 use signpost_remoting::message::DEFAULT_TOPIC;
+use signpost_remoting::signature::ACL_REFUSAL;
 use signpost_remoting::{ExtFields, RemotingCommand, request, response};
 use tokio::time::Instant;
 
@@ -222,13 +223,18 @@ impl<'s> LockedTopic<'s> {
 
 /// The error says why a broker has refused a change, and what happens next.
 fn require_success(answer: RemotingCommand) -> Result<(), String> {
+    refusal(&answer).map_or(Ok(()), |why| Err(format!("{why}; it is asked until it accepts")))
+}
+
+/// Why a broker has refused a call, if it has.
+pub(super) fn refusal(answer: &RemotingCommand) -> Option<String> {
+    let remark = answer.remark.clone().unwrap_or_else(|| format!("code {}", answer.code));
     let advice = match answer.code {
-        response::SUCCESS => return Ok(()),
-        response::NO_PERMISSION => {
+        response::SUCCESS => return None,
+        code if code == response::NO_PERMISSION || remark.starts_with(ACL_REFUSAL) => {
             " (`signpost access broker-key` sets the key with which replicas call brokers)"
         }
         _ => "",
     };
-    let remark = answer.remark.unwrap_or_else(|| format!("code {}", answer.code));
-    Err(format!("it refuses: {}{advice}; it is asked until it accepts", remark.trim()))
+    Some(format!("it refuses: {}{advice}", remark.trim()))
 }

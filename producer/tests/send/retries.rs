@@ -85,11 +85,12 @@ async fn a_send_that_is_refused_until_the_deadline_is_a_definite_failure_with_th
         let (near, far) = tokio::io::duplex(4096);
         let mut wire = Wire::new(far);
         tokio::spawn(async move {
-            let mut first = Some("topic[T] not made: there are 9 topics, the limit");
+            let unsigned = "org.apache.rocketmq.acl.common.AclException: No accessKey";
+            let mut first = vec![unsigned, "topic[T] not made: there are 9 topics, the limit"];
             while let Some(asked) = wire.receive().await {
                 let mut remark = "request queueId[3] is illegal";
                 if asked.code == request::SEND_MESSAGE_V2 {
-                    remark = first.take().unwrap_or(remark);
+                    remark = first.pop().unwrap_or(remark);
                     sleep(Duration::from_millis(950)).await;
                 }
                 let refusal = RemotingCommand::error(1, remark);
