@@ -71,7 +71,7 @@ fn with_address(error: &io::Error, address: &str) -> io::Error {
     let hint = match error.get_ref().and_then(|cause| cause.downcast_ref()) {
         // The signature is bad if the two authorities have the same name.
         Some(rustls::Error::InvalidCertificate(UnknownIssuer | BadSignature)) => {
-            "; its certificate is not from a trusted authority, so compare ca.crt at both ends"
+            "; its certificate is not from a trusted authority"
         }
         _ if is_of_plain_server(error) => "; it may speak plain text only",
         _ => "",
