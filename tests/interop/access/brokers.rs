@@ -57,7 +57,10 @@ async fn brokers_register_under_their_own_names_and_no_other() {
     shown(&servers, "observed", &both, SHOWN_WITHIN).await;
     assert_eq!(refused(&cluster).await, [], "they prove who they are in all that they do");
     // Replicas reach both over TLS, although `five` does not trust their authority.
-    let deleted = cluster.admin(1).remove_topic("observed").await.expect("deleted").value;
+    let token = cluster.mint("ops.token", "add ops --role admin").await;
+    cluster.converged().await;
+    let line = format!("topic delete observed --timeout 30s --token-file {}", token.display());
+    let deleted = cluster.signpost(&line).await.ok();
     let pending = || async { Ok::<_, ()>(cluster.value(PENDING_TOPICS, "observed").await) };
     until_seen(&format!("both confirm {deleted:?}"), pending, Option::is_none).await;
     cluster.access("mode enforced").await.ok();
