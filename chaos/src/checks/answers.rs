@@ -32,7 +32,7 @@ fn write(
     // The log has only what a registration changes, and nothing of a retry. But the tables must have all of it.
     if let RouteCommand::Register(register) = command {
         return match tables.admit(register) {
-            Admission::Unchanged { epoch } if answer.epoch == Some(epoch) => Ok(()),
+            Ok(Admission::Unchanged { epoch }) if answer.epoch == Some(epoch) => Ok(()),
             _ => Err(format!("the tables have {:?}", tables.registration(&register.key))),
         };
     }

@@ -61,14 +61,14 @@ impl NameService {
             let has_all_topics = std::ptr::eq(register, listed);
             let register = &*with_next_incarnation_if_reconnected(&view.tables, register, former);
             let command = match (view.tables.admit(register), confirmed.take()) {
-                (Admission::Change(change), _) => change.to_difference(register),
-                (Admission::NewEpoch { .. }, _) => register.clone(),
-                (Admission::Unchanged { .. } | Admission::Refused(_), None) => {
+                (Ok(Admission::Change(change)), _) => change.to_difference(register),
+                (Ok(Admission::NewEpoch { .. }), _) => register.clone(),
+                (Ok(Admission::Unchanged { .. }) | Err(_), None) => {
                     drop(view);
                     confirmed = Some(self.rounds.confirm_as_leader(deadline).await?);
                     continue;
                 }
-                (Admission::Unchanged { epoch }, Some(round)) => {
+                (Ok(Admission::Unchanged { epoch }), Some(round)) => {
                     let key = register.key.clone();
                     let live = view.tables.registration(&key).filter(|_| has_all_topics);
                     let content_digest = live.map(|live| live.content_digest);
@@ -81,7 +81,7 @@ impl NameService {
                         Registered { epoch, index, lease_ttl_ms, changed: false, master };
                     return Ok(Compared { registered, content_digest });
                 }
-                (Admission::Refused(refusal), Some(_)) => {
+                (Err(refusal), Some(_)) => {
                     return Err(self.refuse_registration(&register.key, refusal));
                 }
             };

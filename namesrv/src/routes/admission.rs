@@ -21,7 +21,7 @@ use super::pace::{Pace, at_once};
 use super::row::Registration;
 use super::tables::RouteTables;
 
-/// What a registration means for the tables.
+/// What an accepted registration means for the tables.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Admission<'a> {
     /// Nothing is written, and the lease is renewed. There are three cases: a retry; an unchanged registration that has
@@ -31,8 +31,6 @@ pub enum Admission<'a> {
     Change(Change<'a>),
     /// A new registration. Its epoch is the index at which it is applied. It has a claim, even if the command has none.
     NewEpoch { claim: Claim },
-    /// Nothing is written, and no lease is renewed.
-    Refused(Refusal),
 }
 
 /// A change of a live registration.
@@ -89,7 +87,10 @@ impl DataVersion {
 
 impl RouteTables {
     /// Decides about a registration. With a base, `register` holds only the difference; otherwise everything.
-    pub fn admit<'a>(&self, register: &'a Register) -> Admission<'a> {
+    ///
+    /// # Errors
+    /// The registration is refused. Then nothing is written, and no lease is renewed.
+    pub fn admit<'a>(&self, register: &'a Register) -> Result<Admission<'a>, Refusal> {
         at_once(self.admit_in_steps(register, &mut Pace::default()))
     }
 
@@ -98,28 +99,21 @@ impl RouteTables {
         &self,
         register: &'a Register,
         pace: &mut Pace,
-    ) -> Admission<'a> {
-        if let Some(refusal) = self.refuse_replaced_master(register) {
-            return Admission::Refused(refusal);
-        }
+    ) -> Result<Admission<'a>, Refusal> {
+        self.refuse_replaced_master(register).map_or(Ok(()), Err)?;
         let live = self.registration(&register.key).map(|live| &**live);
         let highest = self.highest_claim(&register.key);
         let claim = register.claim.unwrap_or_else(|| implied_claim(register, live, highest));
-        if let Err(refusal) = self.refuse_superseded(&register.key, Some(claim.incarnation)) {
-            return Admission::Refused(refusal);
-        }
+        self.refuse_superseded(&register.key, Some(claim.incarnation))?;
         match (live, highest) {
             (Some(live), _) if live.claim.incarnation == claim.incarnation => {
                 self.admit_change(live, claim, register, pace).await
             }
-            (None, Some(highest)) if claim < highest => {
-                Admission::Refused(Refusal::Stale { highest })
+            (None, Some(highest)) if claim < highest => Err(Refusal::Stale { highest }),
+            (None, Some(highest)) if claim == highest => Err(Refusal::NotRegistered),
+            _ => {
+                self.refuse_new_epoch(live, register).map_or(Ok(Admission::NewEpoch { claim }), Err)
             }
-            (None, Some(highest)) if claim == highest => Admission::Refused(Refusal::NotRegistered),
-            _ => match self.refuse_new_epoch(live, register) {
-                Some(refusal) => Admission::Refused(refusal),
-                None => Admission::NewEpoch { claim },
-            },
         }
     }
 
@@ -129,9 +123,9 @@ impl RouteTables {
         claim: Claim,
         register: &'a Register,
         pace: &mut Pace,
-    ) -> Admission<'a> {
-        let unchanged = Admission::Unchanged { epoch: live.epoch };
-        let stale = Admission::Refused(Refusal::Stale { highest: live.claim });
+    ) -> Result<Admission<'a>, Refusal> {
+        let unchanged = Ok(Admission::Unchanged { epoch: live.epoch });
+        let stale = Err(Refusal::Stale { highest: live.claim });
         if claim.seq < live.claim.seq {
             return stale;
         }
@@ -145,7 +139,7 @@ impl RouteTables {
             return if difference.is_empty() { unchanged } else { stale };
         }
         if register.base.is_some_and(|base| base != live.base()) {
-            return Admission::Refused(Refusal::Moved { epoch: live.epoch });
+            return Err(Refusal::Moved { epoch: live.epoch });
         }
         let is_late = register.protocol == Protocol::Remoting
             && register.data_version.is_older_than(&live.data_version);
@@ -153,7 +147,7 @@ impl RouteTables {
             return unchanged;
         }
         let mappings = Some(&register.mappings);
-        Admission::Change(Change { base: live.base(), claim, difference, mappings })
+        Ok(Admission::Change(Change { base: live.base(), claim, difference, mappings }))
     }
 
     fn refuse_new_epoch(

@@ -30,9 +30,9 @@ impl RouteTables {
         pace: &mut Pace,
     ) -> RouteOutcome {
         let (epoch, new_epoch, changed) = match self.admit_in_steps(register, pace).await {
-            Admission::Refused(refusal) => return RouteOutcome::Refused(refusal),
-            Admission::Unchanged { epoch } => (epoch, false, false),
-            Admission::Change(change) => {
+            Err(refusal) => return RouteOutcome::Refused(refusal),
+            Ok(Admission::Unchanged { epoch }) => (epoch, false, false),
+            Ok(Admission::Change(change)) => {
                 let live = self.live.get(&register.key).expect("only a live one is changed");
                 let mut registration = self.registration_of(register, change.claim, live.epoch);
                 registration.content = live.content.clone();
@@ -40,7 +40,7 @@ impl RouteTables {
                 self.change(index, registration, &change, pace).await;
                 (change.base.epoch, false, true)
             }
-            Admission::NewEpoch { claim } => {
+            Ok(Admission::NewEpoch { claim }) => {
                 self.begin(index, register, claim, pace).await;
                 (index, true, true)
             }

@@ -115,7 +115,7 @@ fn run(seed: u64, tally: &mut Tally) {
 /// there is such a difference.
 fn check_narrowing(tables: &RouteTables, index: u64, command: &RouteCommand, at: &str) -> bool {
     let RouteCommand::Register(register) = command else { return false };
-    let (None, Admission::Change(change)) = (register.base, tables.admit(register)) else {
+    let (None, Ok(Admission::Change(change))) = (register.base, tables.admit(register)) else {
         return false;
     };
     let narrow = change.to_difference(register);

@@ -93,7 +93,7 @@ fn only_what_differs_is_proposed_and_only_against_its_base() {
     let mut log = Log::of(&broker("a", 0, &["T", "U", "V"]));
     let mut whole = with_claim(&broker("a", 0, &["T", "U"]), 1, 2);
     whole.topics = [("T", queues(4)), ("U", queues(8))].into_iter().collect();
-    let Admission::Change(change) = log.tables.admit(&whole) else { panic!("no change") };
+    let Ok(Admission::Change(change)) = log.tables.admit(&whole) else { panic!("no change") };
     let narrow = change.to_difference(&whole);
     assert_eq!(narrow.topics.names().collect::<Vec<_>>(), ["U"]);
     assert_eq!(narrow.gone, ["V"]);
