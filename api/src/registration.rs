@@ -213,7 +213,7 @@ pub struct TopicChanged {
     /// Brokers that have not made the change yet, and why.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub missing_brokers: Vec<MissingBroker>,
-    /// Whether a deletion has found no route. A broker that is away may then keep the topic.
+    /// Whether a deletion has found no route, and no broker has confirmed it. A broker that is away may then keep the topic.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub had_no_route: bool,
 }

@@ -183,7 +183,10 @@ impl LockedTopic<'_> {
             .extend(away.into_iter().map(|name| (name, Todo { delete, put: None, away: true })));
         let todo = |name| (name, Todo { delete, ..Todo::default() });
         let todos = names.into_iter().map(todo).collect();
-        Ok(self.finish(written, todos, &reaches, Reasons::new()).await)
+        let answer = self.finish(written, todos, &reaches, Reasons::new()).await;
+        // A broker may have had the topic, and its messages, without being in the route.
+        let confirmed = reaches.len().saturating_sub(answer.missing.len()) as u32;
+        Ok(TopicChanged { changed: answer.changed.max(confirmed), ..answer })
     }
 
     /// Tells the brokers, remembers what is left to do then, and answers the caller.

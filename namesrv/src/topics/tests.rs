@@ -143,15 +143,18 @@ fn deleted(topic: &str) -> Asked {
 #[tokio::test]
 async fn a_change_is_on_the_brokers_when_it_is_answered() {
     let scene = Scene::on_loopback(|_| ());
-    let (_, broker) = scene.start(Broker::default(), &[]).await;
+    let (_, broker) = scene.start(Broker::default(), &["unrouted"]).await;
     let changed = scene.change("T", put("a", Some(4))).await.expect("made");
     assert_eq!((changed.changed, changed.missing), (1, vec![]));
     assert_eq!(asked(&broker), [created("T", 4)]);
     scene.change("T", put("a", None)).await.expect("nothing new");
     assert_eq!(asked(&broker), [created("T", 4)], "what is not named stays as it is");
-    let changed = scene.change("T", TopicChange::Delete).await.expect("deleted");
-    assert_eq!((changed.changed, changed.missing), (1, vec![]));
-    assert_eq!(asked(&broker), [deleted("T")]);
+    scene.log.apply(RouteCommand::DeleteTopic { topic: "unrouted".into(), cluster: None });
+    for (topic, brokers) in [("T", 1), ("unrouted", 1), ("unknown", 0)] {
+        let changed = scene.change(topic, TopicChange::Delete).await.expect("deleted");
+        assert_eq!((changed.changed as usize, changed.missing), (brokers, vec![]), "{topic}");
+        assert_eq!(asked(&broker), vec![deleted(topic); brokers]);
+    }
     assert!(!scene.is_routed("T") && !scene.is_pending());
     let refused = scene.change("TBW102", TopicChange::Delete).await.expect_err("a system topic");
     assert!(refused.to_string().contains("system topic"), "{refused}");
