@@ -96,9 +96,7 @@ impl Summary {
             RouteCommand::Expire(expire) | RouteCommand::ExpireAt { expire, .. } => {
                 let cause = match expire.cause {
                     ExpiryCause::Silent => "was silent for its whole ttl",
-                    ExpiryCause::Closed => {
-                        "has closed its connections, and its port refuses new ones"
-                    }
+                    ExpiryCause::Closed => "has closed its connections, and has not come back",
                 };
                 summary(Action::Expired, &expire.key.name, format!("{} {cause}", role(&expire.key)))
             }
