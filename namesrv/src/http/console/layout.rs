@@ -132,11 +132,14 @@ pub(super) struct PageError {
 }
 
 impl PageError {
-    pub(super) fn answer(self, request: &PageRequest) -> Response {
+    pub(super) fn answer(mut self, request: &PageRequest) -> Response {
         // A browser would follow the redirection of the stream, and get a page instead of events.
         if self.status == StatusCode::UNAUTHORIZED && !request.is_post() && request.path != CHANGES
         {
             return Redirect::to(&login_address(request)).into_response();
+        }
+        if self.status == StatusCode::SERVICE_UNAVAILABLE && !request.is_post() {
+            self.title = "This page cannot be shown now".into();
         }
         let body =
             html! { h1 { (self.title) } p.note.bad role="alert" { (sentence(&self.detail)) } };

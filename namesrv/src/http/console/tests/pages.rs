@@ -41,7 +41,7 @@ async fn without_a_quorum_pages_show_what_the_replica_knows_and_say_so() {
     page.says(200, &["broker-a", "time left unknown"]);
     scene.log.set_status(|status| status.initialized = false);
     scene.get(&visitor, "/").await.says(200, &["has no data yet"]);
-    scene.get(&visitor, "/console/topics").await.says(503, &["has not received"]);
+    scene.get(&visitor, "/console/topics").await.says(503, &["be shown", "has not received"]);
 }
 
 #[tokio::test(start_paused = true)]
