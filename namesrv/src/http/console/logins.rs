@@ -38,6 +38,8 @@ pub(super) struct Login {
     ends: Instant,
     /// The outcome of its last action, until a page has shown it.
     notice: Mutex<Option<Markup>>,
+    /// The fingerprint of the plan that it has confirmed last. A double click sends it again.
+    pub(super) confirmed: Mutex<Option<String>>,
 }
 
 impl Login {
@@ -69,7 +71,7 @@ impl Logins {
         let identity = holder_of_token(api, token)?;
         let (cookie, token) = (random_text(), token_hash(token));
         let (key, ends) = (token_hash(&cookie), Instant::now() + LOGIN_LASTS);
-        let (csrf_token, notice) = (random_text(), Mutex::default());
+        let (csrf_token, notice, confirmed) = (random_text(), Mutex::default(), Mutex::default());
         let mut logins = self.0.lock();
         logins.retain(|_, login| login.is_valid(api));
         let own: Vec<_> = logins.values().filter(|login| login.token == token).collect();
@@ -77,7 +79,8 @@ impl Logins {
         if let Some(oldest) = oldest.filter(|_| own.len() >= LOGINS_OF_TOKEN_MAX) {
             logins.remove(&oldest);
         }
-        logins.insert(key, Arc::new(Login { identity, csrf_token, key, token, ends, notice }));
+        let login = Login { identity, csrf_token, key, token, ends, notice, confirmed };
+        logins.insert(key, Arc::new(login));
         Some(cookie)
     }
 

@@ -121,11 +121,13 @@ impl ConsoleAction {
                 Err(error) => problem = Some(PageError::from(error)),
             }
         }
-        let mut status = StatusCode::OK;
+        let (mut status, seen) = (StatusCode::OK, request.fields.text("seen"));
+        let is_repeated = login.confirmed.lock().as_deref() == Some(seen);
         if let Some((fingerprint, plan)) = plan.as_ref().filter(|_| request.is_post()) {
-            if fingerprint != request.fields.text("seen") {
+            if fingerprint != seen {
                 status = StatusCode::CONFLICT;
             } else {
+                *login.confirmed.lock() = Some(seen.to_owned());
                 match plan.call.make(caller).await {
                     Ok((notice, next)) => {
                         login.replace_notice(Some(notice));
@@ -140,7 +142,9 @@ impl ConsoleAction {
             h1 { (title) }
             (warning)
             @if let Some(problem) = &problem { p.note.bad role="alert" { (sentence(&problem.detail)) } }
-            @if status == StatusCode::CONFLICT {
+            @if is_repeated {
+                p.note.warn role="alert" { "You have sent this form before, so the change may be done already." }
+            } @else if status == StatusCode::CONFLICT {
                 p.note.warn role="alert" { "Nothing was done, because things have changed since the preview. This is the new one." }
             }
             @if let Some((fingerprint, plan)) = &plan {

@@ -41,6 +41,7 @@ async fn nothing_is_done_that_the_preview_has_not_shown() {
     again.says(409, &["things have changed", "new will be created on 3 brokers"]);
     assert_eq!(scene.state(), before);
     let done = scene.confirm(&admin, PutTopic, &again).await;
+    scene.confirm(&admin, PutTopic, &again).await.says(409, &["may be done already"]);
     let page = scene.get(&admin, done.header("location")).await;
     page.says(200, &["new is saved", "Not yet on broker-c"]);
     let preview = scene.preview(&admin, DeleteTopic, &[("topic", "unknown")]).await;
