@@ -115,6 +115,10 @@ impl Scene {
         throughout(Duration::from_secs(1), stays).await;
         browser.click("Resume").await;
         browser.shows(&["orders-2"]).await;
+        browser.tab_to("orders-2", "").await;
+        self.cluster.signpost("topic create orders-1 --brokers broker-b").await.ok();
+        browser.shows(&["orders-1"]).await;
+        assert_eq!(browser.focused().await, "orders-2", "the focus has moved with its row");
     }
 
     async fn sees_the_lag_and_changes_the_topic(&self) {
@@ -175,7 +179,7 @@ impl Scene {
         browser.inspect("history", &[&format!("{ODD_TOPIC} deleted"), &by]).await;
         browser.click("Explain").await;
         browser.shows(&["Explain a topic"]).await;
-        browser.tab_to("Topic", &format!("{ODD_TOPIC}{ENTER}")).await;
+        browser.tab_to("Topic", &format!("{ODD_TOPIC} {ENTER}")).await;
         browser.inspect("explain", &["It has no route", "it was deleted", &by]).await;
     }
 

@@ -162,7 +162,7 @@ impl ConsoleAction {
                 }
             }
             @if let Some(form) = form {
-                @if plan.is_some() { h2 { "Other settings" } }
+                @if plan.is_some() { h2 { "Preview other settings" } }
                 form.stack action=(self.path()) {
                     (form)
                     div { button.primary[plan.is_none()] name="preview" value="1" { "Preview" } }

@@ -137,7 +137,7 @@ fn brokers<'a>(
         return Err(ServiceError::NotFound(Missing::Broker((*unknown).to_owned())));
     }
     let all = tables.brokers().map(|(name, _)| &**name);
-    let (brokers, field) = match (fields.given("cluster"), tables.topic(topic)) {
+    let (brokers, field) = match (fields.given("cluster").map(str::trim), tables.topic(topic)) {
         (Some(cluster), _) => {
             require(named.is_empty(), "cluster", "empty, because brokers are named")?;
             (all.filter(|name| tables.is_in_cluster(cluster, name)).collect(), "cluster")

@@ -44,6 +44,18 @@ function update(node, newer) {
   children.slice(newerChildren.length).forEach((child) => child.remove());
 }
 
+/**
+ * Moves the focus back to the link with this address, or off all links if it is gone. `update` pairs rows by position, so
+ * the focused link may lead to another topic or broker now.
+ * @param {string} href
+ */
+function refocus(href) {
+  const focused = document.activeElement;
+  if (focused instanceof HTMLAnchorElement && focused.href === href) return;
+  const same = [...document.links].find((link) => link.href === href);
+  (same ?? document.getElementById("content"))?.focus({ preventScroll: true });
+}
+
 /** Loads the page again, one request at a time. */
 async function refresh() {
   isOutdated = true;
@@ -59,10 +71,13 @@ async function refresh() {
       if (!answer.ok) throw new Error(answer.statusText);
       const page = new DOMParser().parseFromString(await answer.text(), "text/html");
       if (!changes) break;
+      const focused = document.activeElement;
+      const link = focused instanceof HTMLAnchorElement ? focused.href : undefined;
       for (const id of ["page", "who"]) {
         const [node, newer] = [document.getElementById(id), page.getElementById(id)];
         if (node && newer) update(node, newer);
       }
+      if (link) refocus(link);
       show("Live");
     } catch {
       if (changes) show("Not up to date");
@@ -103,6 +118,10 @@ pause.addEventListener("click", () => {
   pause.textContent = isPaused ? "Resume" : "Pause";
   if (isPaused) show("Paused");
   follow();
+});
+// Pasted names often end with a blank. The server does not trim them, because a link may lead to a name that has one.
+document.addEventListener("change", ({ target }) => {
+  if (target instanceof HTMLInputElement) target.value = target.value.trim();
 });
 document.addEventListener("visibilitychange", follow);
 follow();
