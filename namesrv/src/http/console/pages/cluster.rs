@@ -229,13 +229,14 @@ fn activity(tables: &RouteTables, now_ms: u64) -> Markup {
 pub(super) async fn alarms(request: &PageRequest, caller: &AdmittedCaller) -> Page {
     // The page stays live without an answer, so that it recovers by itself after an election.
     let alarms = caller.alarms(request.soon()).await;
+    let has_leader = request.api.service.status().leader.is_some();
     let rows = html! {
         @for alarm in alarms.iter().flatten() {
             tr {
                 th scope="row" { span.tag.bad { (alarm.kind) } }
                 td.wide { (sentence(&alarm.detail)) }
                 td.whole { (duration(alarm.age_ms)) " ago" }
-                td { @if check_releasable(&alarm.kind).is_ok() {
+                td { @if has_leader && check_releasable(&alarm.kind).is_ok() {
                     (row_action(&url(ConsoleAction::ReleaseAlarm.path(), &[("kind", &alarm.kind)]), "Release", &alarm.kind))
                 } }
             }
@@ -245,6 +246,7 @@ pub(super) async fn alarms(request: &PageRequest, caller: &AdmittedCaller) -> Pa
         h1 { "Alarms" }
         @match &alarms {
             Err(error) => { p.note.warn { "The alarms are not known: " (sentence(&error.to_string())) } },
+            Ok(alarms) if alarms.is_empty() && !has_leader => { p.note.warn { "No leader is known, so its alarms cannot be shown." } },
             Ok(alarms) if alarms.is_empty() => { p.note.good { "No alarm is raised at the leader." } },
             Ok(_) => { (table("Alarms", &["Alarm", "What has happened", "Raised", "Action"], rows)) },
         }

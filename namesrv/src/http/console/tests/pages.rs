@@ -37,6 +37,7 @@ async fn without_a_quorum_pages_show_what_the_replica_knows_and_say_so() {
     scene.get(&visitor, "/console/topics").await.says(200, &["No quorum has confirmed", "orders"]);
     scene.log.set_status(|status| status.leader = None);
     scene.get(&visitor, "/").await.says(200, &["No leader"]);
+    scene.get(&visitor, "/console/alarms").await.says(200, &["its alarms cannot be shown"]);
     let page = scene.get(&visitor, "/console/brokers").await;
     page.says(200, &["broker-a", "time left unknown"]);
     scene.log.set_status(|status| status.initialized = false);
