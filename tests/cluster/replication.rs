@@ -221,7 +221,7 @@ async fn an_asynchronous_master_waits_for_no_slave_and_the_others_follow_its_suc
 }
 
 #[tokio::test]
-async fn a_new_master_delivers_a_delayed_message_whose_delivered_copy_it_lacks() {
+async fn a_new_master_goes_by_its_log_if_that_lacks_a_delivery_or_a_deletion() {
     let (mut cluster, client) = (Cluster::upgraded(Settings::calm()).await, client());
     let [mut master, mut slave] = [(); 2].map(|()| Member::prepare(&mut cluster));
     let (link, options) = (Proxy::start(&[master.ha]).await, "--replicate async --delay-levels 3s");
@@ -229,20 +229,25 @@ async fn a_new_master_delivers_a_delayed_message_whose_delivered_copy_it_lacks()
     led_by(&cluster, master.address, 1).await;
     slave.start(options);
     led_by(&cluster, master.address, 2).await;
+    let slave_has = |topic| {
+        insist(&client, slave.address, command(request::GET_TOPIC_CONFIG, &[("topic", topic)]))
+    };
+    once(&client, master.address, send("deleted", "", "old")).await;
+    slave_has("deleted").await;
     once(&client, master.address, send(TOPIC, "DELAY\u{1}1\u{2}", "delayed")).await;
-    until_seen("the slave has it", async || slave.stored(), |all| !all.is_empty()).await;
+    until_seen("the slave has it", async || slave.stored(), |all| all.len() > 1).await;
     link.cut();
+    cluster.signpost("topic delete deleted").await.ok();
     let progress = || fetch(&client, master.address, request::GET_ALL_DELAY_OFFSET);
     until_seen("it is delivered", progress, |table| table["offsetTable"]["1"] == 1).await;
     // The tables do not pass the cut link. The slave copies them twice more.
-    for offset in ["0", "1"] {
-        let call = |code| offset_request(code, "g", TOPIC, offset);
-        insist(&client, master.address, call(request::UPDATE_CONSUMER_OFFSET)).await;
-        let ask = || done(&client, slave.address, call(request::QUERY_CONSUMER_OFFSET));
-        until_seen("a copy", ask, |seen| seen.ext.get("offset") == Some(offset)).await;
+    for topic in ["first", "second"] {
+        insist(&client, master.address, update_topic(topic, 1, 1, 6)).await;
+        slave_has(topic).await;
     }
     master.kill();
     serves(&client, slave.address, TOPIC, &["delayed"]).await;
+    cluster.until_routed("deleted", true).await;
 }
 
 #[tokio::test]

@@ -32,6 +32,8 @@ const COPY_EVERY: Duration = Duration::from_secs(1);
 /// One in this many copies includes the topics and groups.
 const SETTINGS_EVERY: u32 = 5;
 const ASK_TIMEOUT: Duration = Duration::from_secs(3);
+/// The setting with which a master waits for its whole in-sync set.
+const ALL_ACK: &str = "allAckInSyncStateSet";
 
 impl Service {
     /// Makes the tables fit the log, before this broker serves as the master.
@@ -127,25 +129,24 @@ impl<'a> MasterTables<'a> {
     /// Warns if the master acknowledges sends by another rule than this member will after a failover. Returns whether the
     /// master has answered.
     pub(super) async fn compare_modes(&self) -> bool {
-        let Some(is_master_sync) = self.is_master_sync().await else { return false };
+        let Ok(Some(is_master_sync)) = self.master_setting(ALL_ACK).await else { return false };
         let is_sync = self.service.config.waits_for_slaves();
         if is_sync != is_master_sync {
-            let differing = format!("allAckInSyncStateSet={is_master_sync}");
             let (own, other) = if is_sync { ("sync", "async") } else { ("async", "sync") };
             tracing::warn!(
                 master = self.address,
-                "this member has --replicate {own}, and its master {other} ({differing}). Only the master's \
+                "this member has --replicate {own}, and its master {other} ({ALL_ACK}={is_master_sync}). Only the master's \
                  option counts, so a failover may lose acknowledged messages: give all members the same"
             );
         }
         true
     }
 
-    /// Whether the master waits for its whole in-sync set. `None` means that it has not told.
-    async fn is_master_sync(&self) -> Option<bool> {
-        let settings = self.body_of(request::GET_BROKER_CONFIG).await.ok()?;
-        let value = |line: &str| line.strip_prefix("allAckInSyncStateSet=")?.parse().ok();
-        String::from_utf8_lossy(&settings).lines().find_map(value)
+    /// A switch of the master, by its name in RocketMQ. `None` means that the master does not have it.
+    async fn master_setting(&self, name: &str) -> Result<Option<bool>, Refused> {
+        let settings = self.body_of(request::GET_BROKER_CONFIG).await?;
+        let value = |line: &str| line.strip_prefix(name)?.strip_prefix('=')?.parse().ok();
+        Ok(String::from_utf8_lossy(&settings).lines().find_map(value))
     }
 
     async fn ask<T: DeserializeOwned>(&self, code: i32) -> Result<T, Refused> {
@@ -163,7 +164,7 @@ impl<'a> MasterTables<'a> {
     }
 
     async fn copy_settings(&self) -> Result<(), Refused> {
-        let (service, _turn) = (self.service, self.as_of.lock().await);
+        let (service, as_of) = (self.service, self.as_of.lock().await);
         let log_end = service.reader.written();
         let mut listed =
             self.ask::<TopicListing>(request::GET_ALL_TOPIC_CONFIG).await?.topic_config_table;
@@ -173,6 +174,15 @@ impl<'a> MasterTables<'a> {
             let (topic, attributes) = listed.into_parts();
             service.attributes.set(&name, attributes).await?;
             topics.insert(name, topic);
+        }
+        // A topic stays until the log has its deletion. Otherwise a failover would leave its messages to the next topic of
+        // that name. Only a stock master has this setting, and it writes no deletions into the log.
+        let stored = service.reader.topics_since(0).into_iter().map(|(name, _)| name);
+        let gone = stored.filter(|name| *as_of > 0 && !topics.contains_key(name));
+        let kept: Vec<_> =
+            gone.filter_map(|name| Some(name.clone()).zip(service.topics.get(&name))).collect();
+        if !kept.is_empty() && self.master_setting("enableControllerMode").await?.is_none() {
+            topics.extend(kept);
         }
         service.topics.replace(topics, &service.config).await?;
         self.replication.topics_as_of.store(log_end, Ordering::Relaxed);
@@ -190,7 +200,7 @@ impl<'a> MasterTables<'a> {
     /// when it has the delivered copies. Any other slave may be elected without them, so it only lowers its progress.
     async fn copy_first_progress(&self) -> Result<(), Refused> {
         let mut progress: DeliveryProgress = self.ask(request::GET_ALL_DELAY_OFFSET).await?;
-        if self.is_master_sync().await != Some(true) {
+        if !matches!(self.master_setting(ALL_ACK).await, Ok(Some(true))) {
             let own = self.service.schedule.progress().unwrap_or_default().offset_table;
             for (level, next) in &mut progress.offset_table {
                 *next = own.get(level).copied().unwrap_or(0).min(*next);
