@@ -62,10 +62,11 @@ async fn serves(client: &Client, broker: SocketAddr, topic: &str, expected: &[&s
     until_seen(&what, || bodies(client, broker, topic), are_expected).await;
 }
 
-/// Waits until a send is refused with these words, and returns the code.
-async fn refuses(client: &Client, broker: SocketAddr, words: &str) -> i32 {
+/// Waits until a send is refused with these words. The code must make every producer try another broker.
+async fn refuses(client: &Client, broker: SocketAddr, words: &str) {
     let sent = || ask(client, broker, send(TOPIC, "", "maybe"));
-    until_seen(words, sent, |answer| refusal(answer).contains(words)).await.code
+    let refused = until_seen(words, sent, |answer| refusal(answer).contains(words)).await;
+    assert_eq!(refused.code, response::SERVICE_NOT_AVAILABLE);
 }
 
 #[tokio::test]
@@ -125,7 +126,7 @@ async fn masters_are_killed_stopped_and_frozen_under_load_and_nothing_is_lost() 
     let lost: Vec<_> =
         acknowledged.take().into_iter().filter(|(body, _)| !once.contains(body)).collect();
     assert!(lost.is_empty(), "{lost:?}");
-    assert_eq!(refuses(&client, slave.address, "not the master").await, response::SYSTEM_BUSY);
+    refuses(&client, slave.address, "not the master").await;
 }
 
 #[tokio::test]
@@ -174,8 +175,7 @@ async fn without_a_quorum_a_master_serves_while_its_slave_lives_and_then_refuses
     [1, 2].into_iter().for_each(|id| cluster.kill(id));
     insist(&client, master.address, send(TOPIC, "", "without a quorum")).await;
     slave.kill();
-    let code = refuses(&client, master.address, "the name cluster has not agreed").await;
-    assert_eq!(code, response::SERVICE_NOT_AVAILABLE);
+    refuses(&client, master.address, "the name cluster has not agreed").await;
     serves(&client, master.address, TOPIC, &["before", "without a quorum"]).await;
     cluster.start_all().await;
     insist(&client, master.address, send(TOPIC, "", "alone")).await;

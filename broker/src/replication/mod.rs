@@ -163,12 +163,9 @@ impl Service {
     /// In a group, refuses messages and changes, unless this broker is a master whose in-sync set can confirm them.
     pub(crate) fn may_change(&self) -> Result<(), Refused> {
         let Some(replication) = &self.replication else { return Ok(()) };
-        let Some(mastership) = replication.mastership() else {
-            // A stock slave refuses with this code and these first words.
-            let text = "[REJECTREQUEST]this broker is not the master of its group: ask for the route again";
-            return Err(Refused::new(response::SYSTEM_BUSY, text));
-        };
-        let Some(why) = mastership.refusal() else { return Ok(()) };
-        Err(Refused::new(response::SERVICE_NOT_AVAILABLE, why))
+        let slave = "this broker is not the master of its group: ask for the route again";
+        let why = replication.mastership().map_or_else(|| Some(slave.into()), |it| it.refusal());
+        // A stock slave answers SYSTEM_BUSY, but with that code a 4.9 producer does not try another broker.
+        why.map_or(Ok(()), |why| Err(Refused::new(response::SERVICE_NOT_AVAILABLE, why)))
     }
 }
