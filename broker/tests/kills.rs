@@ -65,7 +65,7 @@ async fn sender(addr: String, name: String, count: Arc<AtomicU64>) -> Acknowledg
         // An error: it has been killed.
         let Ok(answer) = client.invoke(&addr, asked, Duration::from_secs(20)).await else { break };
         if answer.code == 0 {
-            let sent = SendResponse::decode(&answer.ext).unwrap();
+            let sent = SendResponse::from_ext(&answer.ext).unwrap();
             acknowledged.insert(body, (sent.queue_id, sent.queue_offset));
             count.fetch_add(1, Ordering::Relaxed);
         }

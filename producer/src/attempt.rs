@@ -70,7 +70,7 @@ impl ProducerState {
                 return Err(Cause::Broker { broker: broker.clone(), code, remark });
             }
         };
-        let response = SendResponse::decode(&answer.ext)
+        let response = SendResponse::from_ext(&answer.ext)
             .map_err(|why| Cause::Answer { broker: broker.clone(), problem: why.to_string() })?;
         // The broker may have chosen another queue than the one that was asked for.
         let queue_id = u32::try_from(response.queue_id).unwrap_or(to.queue.queue_id);

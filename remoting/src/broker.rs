@@ -63,7 +63,7 @@ headers! {
         /// Permission bits.
         perm: u32 = "perm",
         /// Unit bits.
-        topic_sys_flag: i32 = "topicSysFlag" or_zero,
+        topic_sys_flag: i32 = "topicSysFlag" or_default,
         order: bool = "order",
     }
 
@@ -122,7 +122,7 @@ headers! {
         offset: i64 = "offset",
         group: String = "group",
         /// 0: the broker chooses the delay. Less than 0: the message is not retried.
-        delay_level: i32 = "delayLevel" or_zero,
+        delay_level: i32 = "delayLevel" or_default,
         /// The client's id of the message.
         origin_message_id: Option<String> = "originMsgId",
         /// The topic that it was sent to.

@@ -48,9 +48,9 @@ pub(crate) fn read<T: Field>(ext: &ExtFields, name: &'static str) -> Result<T, H
     T::parse(ext.get(name), name)
 }
 
-/// A missing or malformed number is 0, as in Java's primitive fields.
-pub(crate) fn or_zero(_error: HeaderError) -> Result<i32, HeaderError> {
-    Ok(0)
+/// A missing or malformed number is 0, as in Java's primitive fields. A missing text is empty.
+pub(crate) fn or_default<T: Default>(_error: HeaderError) -> Result<T, HeaderError> {
+    Ok(T::default())
 }
 
 impl<T: Field> Field for Option<T> {
@@ -145,7 +145,7 @@ fn number<N: std::str::FromStr>(
     })
 }
 
-/// Declares headers: structs whose fields each have their name on the wire. [`or_zero`] may follow the name.
+/// Declares headers: structs whose fields each have their name on the wire. [`or_default`] may follow the name.
 macro_rules! headers {
     ($(
         $(#[$doc:meta])*

@@ -43,7 +43,7 @@ headers! {
         /// Whether the body is compressed. Brokers from 5.0.0 to 5.3.3 say no even if it is.
         compressed: bool = "compressed",
         /// [`crc32`](crate::body::registration::crc32) of the body, or 0, which is not checked.
-        body_crc32: i32 = "bodyCrc32" or_zero,
+        body_crc32: i32 = "bodyCrc32" or_default,
         /// 5.x: how long it stays registered without a heartbeat, in ms. Without it 120,000.
         heartbeat_timeout_ms: Option<i64> = "heartbeatTimeoutMillis",
         /// 5.x: whether the slave with the smallest id may act as master.
@@ -76,13 +76,13 @@ headers! {
     /// The answer to 205.
     WipeWritePermResponseHeader {
         /// Topics whose permission changed.
-        wipe_topic_count: i32 = "wipeTopicCount" or_zero,
+        wipe_topic_count: i32 = "wipeTopicCount" or_default,
     }
 
     /// The answer to 327.
     AddWritePermResponseHeader {
         /// Topics whose permission changed.
-        add_topic_count: i32 = "addTopicCount" or_zero,
+        add_topic_count: i32 = "addTopicCount" or_default,
     }
 
     /// 216: delete a topic.

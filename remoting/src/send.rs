@@ -1,7 +1,7 @@
 //! Headers of a send: code 10 with long field names, 310 and 320 with one-letter ones, and the
 //! response that all share (RocketMQ `SendMessageRequestHeader`, `…V2`, `SendMessageResponseHeader`).
 
-use crate::fields::{Field, HeaderError, read};
+use crate::fields::{Field, HeaderError, headers, read};
 use crate::message::properties;
 use crate::{ExtFields, request};
 
@@ -82,43 +82,25 @@ fn number_or_zero(ext: &ExtFields, name: &'static str) -> Result<i32, HeaderErro
     number_if_given(ext, name).map(Option::unwrap_or_default)
 }
 
-/// The header of a send's response. Clients need queue id and offset with codes 0, 10, 11 and 12.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SendResponse {
-    /// Offset message ids, with commas between those of a batch; see [`crate::message::id`].
-    pub message_id: String,
-    /// Queue in which the message is stored.
-    pub queue_id: i32,
-    /// Offset in the queue; for a batch that of its first message.
-    pub queue_offset: i64,
-    /// 5.x: the client's own message id.
-    pub transaction_id: Option<String>,
+headers! {
+    /// The header of a send's response. Clients need queue id and offset with codes 0, 10, 11 and 12.
+    SendResponse {
+        /// Offset message ids, with commas between those of a batch; see [`crate::message::id`].
+        message_id: String = "msgId" or_default,
+        /// Queue in which the message is stored.
+        queue_id: i32 = "queueId",
+        /// Offset in the queue; for a batch that of its first message.
+        queue_offset: i64 = "queueOffset",
+        /// 5.x: the client's own message id.
+        transaction_id: Option<String> = "transactionId",
+    }
 }
 
 impl SendResponse {
-    /// Writes the fields of the response.
+    /// Writes the fields of the response, with the two that clients read for message traces.
     pub fn encode(&self) -> ExtFields {
-        let mut ext = ExtFields::new()
-            .with(properties::REGION, properties::DEFAULT_REGION)
-            .with(properties::TRACE, true)
-            .with("msgId", &self.message_id)
-            .with("queueId", self.queue_id)
-            .with("queueOffset", self.queue_offset);
-        self.transaction_id.write(&mut ext, "transactionId");
-        ext
-    }
-
-    /// Reads the fields of a response.
-    ///
-    /// # Errors
-    /// The queue id or the offset is missing or malformed.
-    pub fn decode(ext: &ExtFields) -> Result<Self, HeaderError> {
-        Ok(Self {
-            message_id: text_or_empty(ext, "msgId")?,
-            queue_id: read(ext, "queueId")?,
-            queue_offset: read(ext, "queueOffset")?,
-            transaction_id: read(ext, "transactionId")?,
-        })
+        let ext = self.to_ext().with(properties::TRACE, true);
+        ext.with(properties::REGION, properties::DEFAULT_REGION)
     }
 }
 
@@ -150,7 +132,7 @@ mod tests {
         #[test]
         fn responses_round_trip(message_id in "[0-9A-F,]{0,70}", queue_id: i32, queue_offset: i64, transaction_id in prop::option::of(".{0,9}")) {
             let response = SendResponse { message_id, queue_id, queue_offset, transaction_id };
-            prop_assert_eq!(SendResponse::decode(&response.encode()).unwrap(), response);
+            prop_assert_eq!(SendResponse::from_ext(&response.encode()).unwrap(), response);
         }
     }
 

@@ -32,11 +32,11 @@ async fn all_three_codes_are_stored_as_they_were_sent() {
         let command = RemotingCommand { header: kind, ..command(code, &header("T", 2), "hello") };
         let answer = producer.ask(command).await;
         assert_eq!((answer.code, answer.header, &answer.remark), (0, kind, &None), "{answer:?}");
-        answers.push(SendResponse::decode(&answer.ext).unwrap());
+        answers.push(SendResponse::from_ext(&answer.ext).unwrap());
     }
     let batch = batch_of(&[("one", "TAGS\u{1}A"), ("two", "")]);
     let answer = producer.ask(command(320, &header("T", 2), batch)).await;
-    let batched = SendResponse::decode(&answer.ext).unwrap();
+    let batched = SendResponse::from_ext(&answer.ext).unwrap();
     assert_eq!((batched.queue_id, batched.queue_offset), (2, 3));
     let address = stage.broker.addr();
 
@@ -116,7 +116,7 @@ async fn a_sender_that_leaves_the_queue_to_the_broker_reaches_all_of_them() {
     let mut queues = BTreeSet::new();
     for _ in 0..4 {
         let answer = producer.send("T", -1, "x").await;
-        queues.insert(SendResponse::decode(&answer.ext).unwrap().queue_id);
+        queues.insert(SendResponse::from_ext(&answer.ext).unwrap().queue_id);
     }
     assert_eq!(queues, BTreeSet::from([0, 1, 2, 3]));
 }

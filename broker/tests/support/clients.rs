@@ -110,7 +110,7 @@ impl Peer {
         let header = header_with(topic, queue_id, properties::DELAY, level);
         let answer = self.ask(send(&header, body.to_owned())).await;
         assert_eq!(answer.code, 0, "{answer:?}");
-        assert_eq!(SendResponse::decode(&answer.ext).unwrap().queue_id, queue_id);
+        assert_eq!(SendResponse::from_ext(&answer.ext).unwrap().queue_id, queue_id);
     }
 
     /// Asks with these fields, named as on the wire.

@@ -274,7 +274,7 @@ fn headers() -> Vec<Decoder> {
     all.extend([
         decoder("send, 10", Form::Fields, |l| SendHeader::decode(10, &fields(l)).is_ok(), long),
         decoder("send, 310", Form::Fields, |l| SendHeader::decode(310, &fields(l)).is_ok(), short),
-        decoder("send, answer", Form::Fields, |l| SendResponse::decode(&fields(l)).is_ok(), sent),
+        decoder("send, answer", Form::Fields, |l| SendResponse::from_ext(&fields(l)).is_ok(), sent),
     ]);
     all
 }
