@@ -240,11 +240,9 @@ async fn a_new_master_goes_by_its_log_if_that_lacks_a_delivery_or_a_deletion() {
     cluster.signpost("topic delete deleted").await.ok();
     let progress = || fetch(&client, master.address, request::GET_ALL_DELAY_OFFSET);
     until_seen("it is delivered", progress, |table| table["offsetTable"]["1"] == 1).await;
-    // The tables do not pass the cut link. The slave copies them twice more.
-    for topic in ["first", "second"] {
-        insist(&client, master.address, update_topic(topic, 1, 1, 6)).await;
-        slave_has(topic).await;
-    }
+    // The tables do not pass the cut link. The slave copies the progress twice before it copies the topics again.
+    insist(&client, master.address, update_topic("later", 1, 1, 6)).await;
+    slave_has("later").await;
     master.kill();
     serves(&client, slave.address, TOPIC, &["delayed"]).await;
     cluster.until_routed("deleted", true).await;
