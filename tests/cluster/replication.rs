@@ -229,23 +229,27 @@ async fn a_new_master_goes_by_its_log_if_that_lacks_a_delivery_or_a_deletion() {
     led_by(&cluster, master.address, 1).await;
     slave.start(options);
     led_by(&cluster, master.address, 2).await;
-    let slave_has = |topic| {
-        insist(&client, slave.address, command(request::GET_TOPIC_CONFIG, &[("topic", topic)]))
-    };
+    insist(&client, master.address, update_topic("deleted", 1, 1, 6)).await;
     once(&client, master.address, send("deleted", "", "old")).await;
-    slave_has("deleted").await;
     once(&client, master.address, send(TOPIC, "DELAY\u{1}1\u{2}", "delayed")).await;
     until_seen("the slave has it", async || slave.stored(), |all| all.len() > 1).await;
     link.cut();
     cluster.signpost("topic delete deleted").await.ok();
     let progress = || fetch(&client, master.address, request::GET_ALL_DELAY_OFFSET);
     until_seen("it is delivered", progress, |table| table["offsetTable"]["1"] == 1).await;
-    // The tables do not pass the cut link. The slave copies the progress twice before it copies the topics again.
+    // The tables use another connection. The slave copies the topics once more, and the other tables twice.
     insist(&client, master.address, update_topic("later", 1, 1, 6)).await;
-    slave_has("later").await;
+    for offset in ["0", "1"] {
+        let call = |code| offset_request(code, "g", TOPIC, offset);
+        insist(&client, master.address, call(request::UPDATE_CONSUMER_OFFSET)).await;
+        let ask = || done(&client, slave.address, call(request::QUERY_CONSUMER_OFFSET));
+        until_seen("a copy", ask, |seen| seen.ext.get("offset") == Some(offset)).await;
+    }
+    let later = command(request::GET_TOPIC_CONFIG, &[("topic", "later")]);
+    insist(&client, slave.address, later).await;
     master.kill();
     serves(&client, slave.address, TOPIC, &["delayed"]).await;
-    cluster.until_routed("deleted", true).await;
+    serves(&client, slave.address, "deleted", &["old"]).await;
 }
 
 #[tokio::test]

@@ -105,7 +105,7 @@ impl<'a> MasterLink<'a> {
     async fn align(&mut self) -> io::Result<()> {
         let store = &self.service.store;
         let own = store.stand_by().await.map_err(io::Error::other)?;
-        // If all members have these options, only a forced master, or one whose disk was replaced, can lack what is confirmed.
+        // If all members have these options, a master lacks what is confirmed only after a forced election or a change of its disk.
         let config = &self.service.config;
         let is_lossless = config.waits_for_slaves() && config.flush == FlushMode::Sync;
         let confirmed = if is_lossless { self.service.reader.confirmed_end() } else { 0 };

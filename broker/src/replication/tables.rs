@@ -170,19 +170,16 @@ impl<'a> MasterTables<'a> {
             self.ask::<TopicListing>(request::GET_ALL_TOPIC_CONFIG).await?.topic_config_table;
         listed.retain(|name, _| names::check(name).is_ok());
         let mut topics = BTreeMap::new();
+        // After the first copy, only a deletion in the log removes a topic. If this copy did so earlier, a failover would
+        // leave its messages to the next topic of that name. But a stock master, which alone has the setting
+        // `enableControllerMode`, writes no deletions into the log.
+        if *as_of > 0 && self.master_setting("enableControllerMode").await?.is_none() {
+            topics.clone_from(&service.topics.table().topics);
+        }
         for (name, listed) in listed {
             let (topic, attributes) = listed.into_parts();
             service.attributes.set(&name, attributes).await?;
             topics.insert(name, topic);
-        }
-        // A topic stays until the log has its deletion. Otherwise a failover would leave its messages to the next topic of
-        // that name. Only a stock master has this setting, and it writes no deletions into the log.
-        let stored = service.reader.topics_since(0).into_iter().map(|(name, _)| name);
-        let gone = stored.filter(|name| *as_of > 0 && !topics.contains_key(name));
-        let kept: Vec<_> =
-            gone.filter_map(|name| Some(name.clone()).zip(service.topics.get(&name))).collect();
-        if !kept.is_empty() && self.master_setting("enableControllerMode").await?.is_none() {
-            topics.extend(kept);
         }
         service.topics.replace(topics, &service.config).await?;
         self.replication.topics_as_of.store(log_end, Ordering::Relaxed);
