@@ -136,7 +136,7 @@ pub(crate) enum TopicChange {
 pub(crate) struct TopicChanged {
     /// The log index at which the routes have changed.
     pub(crate) index: Index,
-    /// How many brokers have other queues in the routes, or have confirmed a deletion if those are more.
+    /// How many brokers have other queues in the routes. For a deletion, at least as many as have confirmed it.
     pub(crate) changed: u32,
     /// The brokers that do not have the change yet.
     pub(crate) missing: Vec<MissingBroker>,

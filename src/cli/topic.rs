@@ -82,9 +82,11 @@ pub(crate) async fn run(options: &TopicArgs, format: Format) -> Result<u8, Failu
             let index = changed.index;
             let away =
                 "a broker that is away may still have it: delete it again when that broker is back";
+            let recorded = format!("it is deleted wherever it was found, at index {index}");
             let is_deleted = !changed.had_no_route || !changed.missing_brokers.is_empty();
             let text = match is_there {
-                _ if is_deleted => format!("{topic} is deleted, at index {index}{other}\n"),
+                true if is_deleted => format!("{topic} is deleted, at index {index}\n"),
+                false if is_deleted => format!("{topic} had no route{other}\n{recorded}\n"),
                 // Its last broker has just left, or this is the answer to a retry.
                 true => format!("{topic} had just left the routes, at index {index}\n{away}\n"),
                 false => format!("there was no topic {topic}, at index {index}{other}\n{away}\n"),

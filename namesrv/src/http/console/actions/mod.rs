@@ -122,9 +122,10 @@ impl ConsoleAction {
             }
         }
         let (mut status, seen) = (StatusCode::OK, request.fields.text("seen"));
-        let is_repeated = login.confirmed.lock().as_deref() == Some(seen);
-        if let Some((fingerprint, plan)) = plan.as_ref().filter(|_| request.is_post()) {
-            if fingerprint != seen {
+        let is_current = plan.as_ref().is_some_and(|(fingerprint, _)| fingerprint == seen);
+        let is_repeated = !is_current && login.confirmed.lock().as_deref() == Some(seen);
+        if let Some((_, plan)) = plan.as_ref().filter(|_| request.is_post()) {
+            if !is_current {
                 status = StatusCode::CONFLICT;
             } else {
                 *login.confirmed.lock() = Some(seen.to_owned());
@@ -143,7 +144,7 @@ impl ConsoleAction {
             (warning)
             @if let Some(problem) = &problem { p.note.bad role="alert" { (sentence(&problem.detail)) } }
             @if is_repeated {
-                p.note.warn role="alert" { "You have sent this form before, so the change may be done already." }
+                p.note.warn role="alert" { "You have sent this form before, so the change may be done already. This page shows the present state." }
             } @else if status == StatusCode::CONFLICT {
                 p.note.warn role="alert" { "Nothing was done, because things have changed since the preview. This is the new one." }
             }

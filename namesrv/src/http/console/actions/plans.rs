@@ -193,6 +193,7 @@ pub(super) fn drain_form(fields: &Fields) -> Markup {
 
 pub(super) fn drain(fields: &Fields, tables: &RouteTables, with_order_conf: bool) -> Checked<Plan> {
     let (broker, reason) = (fields.text("broker"), fields.text("reason").trim());
+    let broker = if tables.broker(broker).is_some() { broker } else { broker.trim() };
     names::registered("broker", broker)?;
     names::registered("reason", reason)?;
     let for_ms = parse_duration(fields.text("for")).ok().map(milliseconds);

@@ -119,7 +119,7 @@ pause.addEventListener("click", () => {
   if (isPaused) show("Paused");
   follow();
 });
-// Pasted names often end with a blank. The server does not trim them, because a link may lead to a name that has one.
+// A name that is pasted into a search often ends with a blank. The server does not trim it, because a link may lead to a name that has one.
 document.addEventListener("change", ({ target }) => {
   if (target instanceof HTMLInputElement) target.value = target.value.trim();
 });
