@@ -136,9 +136,9 @@ impl Report {
             ));
         } else if self.blocking(Kind::Route).next().is_some() {
             steps.push(
-                "Wait 30 s, in which all brokers register again. If routes still differ, repeat on both \
-                 sides what was done on one only: `mqadmin deleteTopic`, `wipeWritePerm`, `addWritePerm`, or \
-                 `deleteKvConfig` for an order configuration. A `signpost drain` and Signpost's own brokers differ too."
+                "Wait 30 s, in which all brokers register again. If routes still differ, repeat on both sides what was \
+                 done on one only: `mqadmin deleteTopic`, `wipeWritePerm`, or `deleteKvConfig` for an order configuration. \
+                 After an `addWritePerm`, restart that broker. A `signpost drain` and Signpost's own brokers differ too."
                     .to_owned(),
             );
         }
