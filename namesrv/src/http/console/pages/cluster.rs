@@ -244,10 +244,10 @@ pub(super) async fn alarms(request: &PageRequest, caller: &AdmittedCaller) -> Pa
     };
     let body = html! {
         h1 { "Alarms" }
+        @if !has_leader { p.note.warn { "No leader is known, so its alarms cannot be shown. Any below are this replica's." } }
         @match &alarms {
             Err(error) => { p.note.warn { "The alarms are not known: " (sentence(&error.to_string())) } },
-            Ok(alarms) if alarms.is_empty() && !has_leader => { p.note.warn { "No leader is known, so its alarms cannot be shown." } },
-            Ok(alarms) if alarms.is_empty() => { p.note.good { "No alarm is raised at the leader." } },
+            Ok(alarms) if alarms.is_empty() => { @if has_leader { p.note.good { "No alarm is raised at the leader." } } },
             Ok(_) => { (table("Alarms", &["Alarm", "What has happened", "Raised", "Action"], rows)) },
         }
         p { "Problems of the other replicas are on the " a href=(Section::Cluster.path()) { "first page" } "." }
