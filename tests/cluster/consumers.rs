@@ -33,7 +33,7 @@ async fn run_program(addresses: fn(&Cluster) -> String) {
 
 #[tokio::test]
 async fn the_program_works_with_the_http_api() {
-    run_program(Cluster::namesrv).await;
+    run_program(|cluster| cluster.namesrv()).await;
 }
 
 #[tokio::test]

@@ -37,7 +37,7 @@ async fn a_replica_whose_disk_was_full_comes_back_with_all_that_was_acknowledged
     let mut acknowledged = 0;
     let mut failed_at = None;
     let ended = loop {
-        if let Some(ended) = process.end() {
+        if let Some(ended) = process.exit_status() {
             break ended;
         }
         if process.log().contains("the disk failed") {

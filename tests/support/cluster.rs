@@ -63,9 +63,10 @@ pub(crate) async fn share_machine() -> MachineGuard {
 /// A cluster, of three replicas usually. When it is dropped its processes are killed; and unless the test has
 /// failed already, it fails when a log has an unexpected warning, a replica has ended by itself, or
 /// journals disagree.
-#[derive(Debug)]
+#[derive(Debug, derive_more::Deref)]
 pub(crate) struct Cluster {
     settings: Settings,
+    #[deref]
     pub(crate) local: LocalCluster,
     dir: TempDir,
     ports: Ports,
@@ -132,11 +133,6 @@ impl Cluster {
         self.local.plan(id).unwrap_or_else(|| panic!("there is no replica {id}"))
     }
 
-    /// All numbers, running or not.
-    pub(crate) fn ids(&self) -> Vec<u64> {
-        self.local.ids()
-    }
-
     /// Those that run and are not paused.
     pub(crate) fn up(&self) -> Vec<u64> {
         self.ids().into_iter().filter(|id| self.local.is_up(*id)).collect()
@@ -172,10 +168,6 @@ impl Cluster {
         self.ids().into_iter().map(|id| self.remoting(id)).collect()
     }
 
-    pub(crate) fn data_dir(&self, id: u64) -> PathBuf {
-        self.local.data_dir(id)
-    }
-
     pub(crate) fn journal(&self, id: u64) -> PathBuf {
         self.path(&format!("journal-{id}"))
     }
@@ -206,11 +198,6 @@ impl Cluster {
             row[3] = self.port();
         }
         [row[2], row[3]]
-    }
-
-    /// All replicas, as `--namesrv` takes them.
-    pub(crate) fn namesrv(&self) -> String {
-        self.local.namesrv()
     }
 
     /// A typed client of all replicas that knows nothing yet.

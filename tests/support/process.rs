@@ -12,7 +12,7 @@ use tokio::time::timeout;
 const SAID_WITHIN: Duration = Duration::from_secs(180);
 
 /// A running process. It is killed when this is dropped.
-#[derive(Debug, derive_more::Deref)]
+#[derive(Debug, derive_more::Deref, derive_more::DerefMut)]
 pub(crate) struct Process(pub(super) process::Process);
 
 impl Process {
@@ -63,11 +63,6 @@ impl Process {
 
     pub(crate) async fn ended(&mut self) -> ExitStatus {
         timeout(PATIENCE, self.0.wait()).await.expect("it ends")
-    }
-
-    /// How it ended, if it has.
-    pub(crate) fn end(&mut self) -> Option<ExitStatus> {
-        self.0.exit_status()
     }
 
     /// Waits until its log has these words.

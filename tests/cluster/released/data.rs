@@ -77,7 +77,7 @@ async fn start_and_kill(data: &Path, site: &Site, random: &mut Random) {
         async move {
             let mut process = Process::signpost(&name, &line, &data.join(format!("{name}.log")));
             sleep(life).await;
-            assert_eq!(process.end(), None, "{name} has ended by itself");
+            assert_eq!(process.exit_status(), None, "{name} has ended by itself");
             process.kill();
         }
     });

@@ -80,7 +80,7 @@ impl TestBroker {
 
     /// Nothing in its log is unexpected, and it runs.
     pub(crate) fn assert_sound(&mut self) {
-        assert_eq!(self.process.end(), None, "{} ended by itself", self.name);
+        assert_eq!(self.process.exit_status(), None, "{} ended by itself", self.name);
         let expected =
             ["registration is gone: registering again", "cut the commit log's torn tail"];
         self.process.assert_clean_log(&expected);
