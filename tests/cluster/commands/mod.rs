@@ -11,12 +11,11 @@ use std::net::SocketAddr;
 
 use signpost_local::ports::Ports;
 
+use crate::support::consumers::members::Processed;
+
 /// The bodies of what `signpost consume -o json` shows, in this order.
 pub(crate) fn bodies(lines: &str) -> Vec<String> {
-    let body = |line: &str| {
-        let json: serde_json::Value = serde_json::from_str(line).expect("JSON");
-        json["body"].as_str().expect("a text").to_owned()
-    };
+    let body = |line| serde_json::from_str::<Processed>(line).expect("a message").body;
     lines.lines().map(body).collect()
 }
 

@@ -1,9 +1,9 @@
 //! A broker that joins a group with a log of its own keeps that log, cuts it, or copies the master's anew.
 
 use signpost_client::BrokerIdentity;
-use signpost_remoting::{RemotingCommand, request};
+use signpost_remoting::request;
 
-use super::{client, pair, serves};
+use super::{client, command, pair, serves};
 use crate::support::calls::done;
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::group::{Member, NAME, TOPIC, equal_logs, insist, led_by, send};
@@ -47,8 +47,7 @@ async fn a_slave_that_was_away_for_longer_than_the_retention_copies_the_log_anew
         insist(&client, master.address, send(TOPIC, "", vec![7; 60_000])).await;
     }
     until("the master has removed its first segments", || async {
-        done(&client, master.address, RemotingCommand::request(request::DELETE_EXPIRED_COMMITLOG))
-            .await?;
+        done(&client, master.address, command(request::DELETE_EXPIRED_COMMITLOG, &[])).await?;
         let left = std::fs::read_dir(master.data_dir.join("commitlog")).unwrap().count();
         if left == 1 { Ok(()) } else { Err(format!("{left} are left")) }
     })

@@ -7,8 +7,9 @@ use signpost_remoting::{RemotingCommand, request};
 use signpost_testkit::requests::command;
 
 use super::read;
-use crate::support::calls::{ask, client, done, messages, offset_request};
+use crate::support::calls::{client, messages, offset_request};
 use crate::support::cluster::{Cluster, Settings};
+use crate::support::group::insist;
 use crate::support::http;
 use crate::support::patient::{until, until_seen};
 use crate::support::scripted::ScriptedBroker;
@@ -64,10 +65,7 @@ async fn served() -> String {
         until("messages are read", || messages(&client, broker, "orders", queue)).await;
     }
     let stock = ScriptedBroker::start("stock", &[]).await;
-    until("a replica answers", || {
-        ask(&client, cluster.remoting(1), stock.described(0).registration())
-    })
-    .await;
+    insist(&client, cluster.remoting(1), stock.described(0).registration()).await;
     let group = ConsumerData { group_name: "g".to_owned(), ..ConsumerData::default() };
     let heartbeat =
         Heartbeat { client_id: "c".to_owned(), consumer_data_set: vec![group], ..<_>::default() };
@@ -77,7 +75,7 @@ async fn served() -> String {
         offset_request(request::UPDATE_CONSUMER_OFFSET, "g", "orders", "0"),
         command(request::CONSUMER_SEND_MSG_BACK, &dead_letter),
     ] {
-        until("the broker does it", || done(&client, broker, asked.clone())).await;
+        insist(&client, broker, asked).await;
     }
     let scrape = async || Ok::<_, ()>(cluster.get(1, "/metrics").await.ok().text());
     let has_asked = |text: &String| text.contains("signpost_peer_round_trip_seconds{");
