@@ -159,6 +159,9 @@ impl RunningReplica {
         }
         self.wait_until_caught_up(id, deadline).await?;
         self.check_quorum(guard.voters().chain([id]).collect(), deadline).await?;
+        if !answers(&self.core, id, ping_deadline(deadline)).await {
+            return refused(format!("replica {id} does not answer: start it first"));
+        }
         self.change(guard.log_id, ChangeMembers::AddVoterIds(BTreeSet::from([id])), deadline).await
     }
 

@@ -39,6 +39,7 @@ async fn no_change_is_made_that_needs_a_replica_that_is_down() {
         assert!(matches!(&error, MemberError::Refused(why) if why.contains(words)), "{error}");
     }
     lead.remove(3, soon()).await.expect("it is down itself");
+    assert!(lead.promote(4, soon()).await.unwrap_err().to_string().contains("4 does not answer"));
     propose(&nodes, "after").await;
 }
 
