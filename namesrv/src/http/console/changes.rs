@@ -5,7 +5,6 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use futures_util::stream::unfold;
 use signpost_raft::machine::{Index, NodeId, Term};
@@ -28,7 +27,9 @@ pub(super) fn stream(request: PageRequest) -> PageResult<Response> {
         let now = next_event(&request, last).await?;
         Some((Ok::<_, Infallible>(format!("data: {}\n\n", now.0)), (request, permit, Some(now))))
     });
-    Ok(([(header::CONTENT_TYPE, "text/event-stream")], Body::from_stream(events)).into_response())
+    // Without the second header, nginx holds the events back until its buffer is full.
+    let headers = [("content-type", "text/event-stream"), ("x-accel-buffering", "no")];
+    Ok((headers, Body::from_stream(events)).into_response())
 }
 
 /// Waits for the event after `last`. `None` means that the replica stops, or the visitor may not follow any more.

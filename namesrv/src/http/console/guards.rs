@@ -55,7 +55,7 @@ pub(super) fn check_origin(headers: &HeaderMap) -> PageResult<()> {
         Some((("http" | "https", origin), host)) if origin.eq_ignore_ascii_case(host) => Ok(()),
         _ => Err(PageError::forbidden(
             "This form was not sent by a page of this console: its Origin header is missing, or differs from its \
-             Host header. A proxy must pass both on unchanged.",
+             Host header. A proxy must pass both on unchanged, including the port.",
         )),
     }
 }

@@ -80,7 +80,7 @@ fn top(request: &PageRequest, current: Option<Section>) -> Markup {
         header.top {
             a.brand href="/" {
                 img src=(ICON) alt="" width="22" height="22";
-                "Signpost" span.dim { "replica " (request.api.service.config.node_id) }
+                "Signpost" span.dim #serving { "replica " (request.api.service.config.node_id) }
             }
             nav aria-label="Pages" {
                 @for (section, name) in Section::NAVIGATION {
@@ -115,9 +115,9 @@ fn top(request: &PageRequest, current: Option<Section>) -> Markup {
 
 /// The login page, from which the visitor comes back here.
 fn login_address(request: &PageRequest) -> String {
-    // A long address would be too long once it is encoded again.
+    // Encoding can triple the address, and by default nginx accepts only 4 KiB of headers in an answer.
     let back =
-        Some(request.address()).filter(|address| !request.is_post() && address.len() < 8_192);
+        Some(request.address()).filter(|address| !request.is_post() && address.len() < 1_024);
     url(LOGIN, &[("next", back.unwrap_or_default())])
 }
 

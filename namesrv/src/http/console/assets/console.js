@@ -73,7 +73,7 @@ async function refresh() {
       if (!changes) break;
       const focused = document.activeElement;
       const link = focused instanceof HTMLAnchorElement ? focused.href : undefined;
-      for (const id of ["page", "who"]) {
+      for (const id of ["page", "who", "serving"]) {
         const [node, newer] = [document.getElementById(id), page.getElementById(id)];
         if (node && newer) update(node, newer);
       }

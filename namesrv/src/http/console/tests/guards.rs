@@ -147,6 +147,7 @@ async fn every_answer_has_the_policy() {
 async fn streams_tell_of_changes_are_bounded_and_end_with_the_replica() {
     let scene = ConsoleScene::new().await;
     let open = async || scene.begin(&Browser::new(), &format!("GET {CHANGES}"), "").await;
+    assert_eq!(open().await.headers()["x-accel-buffering"], "no");
     let mut stream = open().await.into_body();
     let mut next =
         async || Some(stream.frame().await?.expect("a frame").into_data().expect("data"));
