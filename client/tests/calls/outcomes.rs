@@ -94,6 +94,10 @@ async fn what_a_proxy_says_by_itself_may_hide_a_write_that_happened() {
         fake.script(0, [Scripted::status(status)]);
         fake.client(Options::default()).route("t", ReadMode::Local).await.expect("next replica");
     }
+    let (fake, headers) = (FakeCluster::new(1), vec![("location", "https://there".to_owned())]);
+    fake.script(0, [Scripted { headers, ..Scripted::status(303) }]);
+    let error = fake.client(Options::default()).put_kv("n", "k", "v", None).await.unwrap_err();
+    assert!(!error.is_definite() && error.to_string().contains("https://there"), "{error}");
 }
 
 #[tokio::test(start_paused = true)]
