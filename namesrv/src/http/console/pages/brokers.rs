@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use itertools::Itertools as _;
 use maud::{Markup, html};
 
 use super::super::actions::ConsoleAction;
@@ -36,7 +37,11 @@ pub(super) async fn page(request: &PageRequest, caller: &AdmittedCaller) -> Page
             (row(live, leases.get(at).copied().flatten(), sees_drains && tables.drain(&live.key.name).is_some()))
         }
     };
-    let groups = groups(request, tables).await;
+    let on_page = |name: &str| paged.rows.iter().any(|live| live.key.name == name);
+    let is_meant = |name: &str| is_found(name, wanted) || on_page(name);
+    let names = tables.groups().map(|(name, _)| &**name).filter(|name| is_meant(name));
+    let names = names.sorted_by_cached_key(|name| !on_page(name));
+    let groups = groups(request, names.as_slice()).await;
     let headings =
         ["Broker", "Lease left", "Role", "Cluster", "Address", "#Topics", "#Epoch", "Action"];
     let body = html! {
@@ -46,7 +51,7 @@ pub(super) async fn page(request: &PageRequest, caller: &AdmittedCaller) -> Page
         (table("Brokers", &headings, rows))
         (paged.links("broker", request.path, &request.fields, &["q"]))
         (groups)
-        @if sees_drains { (drains(request, tables)) }
+        @if sees_drains { (drains(request, tables, is_meant)) }
     };
     Ok(Page::live(Section::Brokers, "Brokers", body))
 }
@@ -91,9 +96,8 @@ fn row(live: &Registration, left_ms: Option<u64>, is_drained: bool) -> Markup {
 }
 
 /// A drain outlasts the registrations of its broker, so drains have a list of their own.
-fn drains(request: &PageRequest, tables: &RouteTables) -> Markup {
-    let found = tables.drains().filter(|(broker, _)| is_found(broker, request.fields.text("q")));
-    let drains: Vec<_> = found.collect();
+fn drains(request: &PageRequest, tables: &RouteTables, is_meant: impl Fn(&str) -> bool) -> Markup {
+    let drains: Vec<_> = tables.drains().filter(|(broker, _)| is_meant(broker)).collect();
     let rows = html! {
         @for (broker, drain) in drains.iter().take(DRAINS) {
             tr {
@@ -120,14 +124,12 @@ fn drains(request: &PageRequest, tables: &RouteTables) -> Markup {
 const GROUPS: usize = 20;
 const MEMBERS: usize = 8;
 
-async fn groups(request: &PageRequest, tables: &RouteTables) -> Markup {
-    let found = || tables.groups().filter(|(group, _)| is_found(group, request.fields.text("q")));
-    let names: BTreeSet<String> =
-        found().take(GROUPS).map(|(group, _)| group.to_string()).collect();
+async fn groups(request: &PageRequest, found: &[&str]) -> Markup {
+    let names: BTreeSet<String> = found.iter().take(GROUPS).map(ToString::to_string).collect();
     if names.is_empty() {
         return html! {};
     }
-    let more = found().count() - names.len();
+    let more = found.len() - names.len();
     let states = request.api.service.group_states(Some(names), request.soon()).await;
     html! {
         h2 { "Broker groups" }

@@ -54,14 +54,14 @@ pub(super) async fn page(request: &PageRequest) -> PageResult {
             }
         }
     };
-    let of_topic = html! { label { "Topic" input name="topic" value=(fields.text("topic")); } };
+    let of_topic = html! { label { "Topic" input name="topic" placeholder="whole name" value=(fields.text("topic")); } };
     let body = html! {
         h1 { "Consumer groups" }
         div { (warning) }
         (search("Group", fields, of_topic))
         (table("Consumer groups", &["Group", "Messages behind", "Topic", "Brokers"], rows))
         p.dim {
-            @if sums.is_empty() { "No broker has told of such a group. " }
+            @if sums.is_empty() { "No broker that this page has asked reports such a group. " }
             @if sums.len() > SHOWN { "These are the " (SHOWN) " largest of " (counted(sums.len(), "lag")) ". " }
             @if brokers.total > BROKERS_MAX {
                 "The sums are those of " (counted(brokers.rows.len(), "broker")) " only: "

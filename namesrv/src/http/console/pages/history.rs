@@ -47,8 +47,8 @@ pub(super) async fn page(request: &PageRequest) -> PageResult {
                     @for known in EVENT_KINDS { option selected[kind == Some(known)] { (known) } }
                 }
             }
-            label { "Topic" input name="topic" value=[topic]; }
-            label { "Broker" input name="broker" value=[broker]; }
+            label { "Topic" input name="topic" placeholder="whole name" value=[topic]; }
+            label { "Broker" input name="broker" placeholder="whole name" value=[broker]; }
             button { "Filter" }
         }
         (table("History", &["#Index", "Change", "Time (UTC)", "By"], rows))
@@ -90,7 +90,7 @@ pub(super) async fn explain(request: &PageRequest) -> PageResult {
         div { (warning) }
         p.dim { "Why a topic has no route, or why its route is as it is." }
         form.row role="search" {
-            label { "Topic" input name="topic" value=[topic] required; }
+            label { "Topic" input name="topic" placeholder="whole name" value=[topic] required; }
             button { "Explain" }
         }
         @if let Some(topic) = topic {

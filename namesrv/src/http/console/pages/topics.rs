@@ -28,8 +28,7 @@ pub(super) async fn list(request: &PageRequest) -> PageResult {
         Paged::of(topics.filter(|topic| is_found(topic, wanted)), ROWS, fields)
     })?;
     let rows = html! { @for topic in &paged.rows { (row(tables, topic)) } };
-    let of_broker =
-        html! { label { "On broker" input name="broker" value=(fields.text("broker")); } };
+    let of_broker = html! { label { "On broker" input name="broker" placeholder="whole name" value=(fields.text("broker")); } };
     let headings = ["Topic", "Brokers", "#Queues to read", "#Queues to write", "#Changed at index"];
     let body = html! {
         div.heading { h1 { "Topics" } a.button.primary href=(ConsoleAction::PutTopic.path()) { "Create a topic" } }
