@@ -59,7 +59,7 @@ struct Create {
     /// Permission: 6 read and write, 4 read, 2 write [default: as before, or 6]
     #[arg(long, value_name = "BITS", value_parser = clap::value_parser!(u32).range(0..=7))]
     perm: Option<u32>,
-    /// Mark the topic as ordered [default: as before, or not]
+    /// Mark the topic as ordered, without setting ORDER_TOPIC_CONFIG [default: as before, or not]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
           default_missing_value = "true", value_parser = BoolishValueParser::new(),
           hide_possible_values = true)]

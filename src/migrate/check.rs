@@ -9,6 +9,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use futures_util::{StreamExt as _, stream};
 use signpost_client::ReadMode;
+use signpost_client::types::PENDING_TOPICS;
 use signpost_tls::{ServerCheck, TlsClient, TlsKeys};
 
 use super::compare::{Answer, Difference, Kind, Side, compare, compare_route};
@@ -62,11 +63,19 @@ pub(super) async fn run(
 
     let (states, differences) = survey(&servers, source, &namespaces).await;
     let mut report = Report::new(source, states, namespaces, differences, options.limit);
-    if source == Side::Signpost
-        && target.client()?.groups().await.is_ok_and(|list| !list.value.groups.is_empty())
-    {
-        let note = "Signpost is the controller of broker groups: do not stop it before they have another one.";
-        report.notes.push(note.to_owned());
+    if source == Side::Signpost {
+        let cluster = target.client()?;
+        if cluster.groups().await.is_ok_and(|list| !list.value.groups.is_empty()) {
+            let note = "Signpost is the controller of broker groups: do not stop it before they have another one.";
+            report.notes.push(note.to_owned());
+        }
+        let pending = cluster.kv_namespace(PENDING_TOPICS, ReadMode::Linearizable).await;
+        if pending.is_ok_and(|of| of.value.is_some_and(|topics| !topics.values.is_empty())) {
+            report.notes.push(format!(
+                "Some brokers have yet to delete or change a topic (GET /v1/kv/{PENDING_TOPICS}): start them \
+                 before you stop Signpost, or repeat the change with mqadmin."
+            ));
+        }
     }
     output::answer(format, &report, || report.to_string())?;
     Ok(if report.ready { OK } else { FAILED })

@@ -106,11 +106,10 @@ pub(crate) struct ExportKv {
     stock: StockAccess,
 }
 
-/// Which KV namespaces are meant. Name servers cannot be asked which ones they have.
+/// Which KV namespaces are meant. RocketMQ's protocol has no request that lists them.
 #[derive(Debug, Args)]
 pub(crate) struct Namespaces {
-    /// A KV namespace beside ORDER_TOPIC_CONFIG; may be given several times. Name servers cannot list
-    /// their namespaces
+    /// A KV namespace beside ORDER_TOPIC_CONFIG; may be given several times. Others are left out
     #[arg(long, value_name = "NAME")]
     namespace: Vec<String>,
     /// The same for all namespaces that this kvConfig.json names

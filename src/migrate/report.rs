@@ -138,7 +138,7 @@ impl Report {
             steps.push(
                 "Wait 30 s, in which all brokers register again. If routes still differ, repeat on both sides what was \
                  done on one only: `mqadmin deleteTopic`, `wipeWritePerm`, or `deleteKvConfig` for an order configuration. \
-                 After an `addWritePerm`, restart that broker. A `signpost drain` and Signpost's own brokers differ too."
+                 After an `addWritePerm`, restart that broker. End drains (`signpost drain`), and stop Signpost's own brokers."
                     .to_owned(),
             );
         }

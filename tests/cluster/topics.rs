@@ -44,8 +44,11 @@ async fn a_broker_that_is_down_is_named_and_deletes_the_topic_when_it_is_back() 
     let deleted = cluster.client().remove_topic("orders").await.expect("deleted").value;
     let missing: Vec<&str> = deleted.missing_brokers.iter().map(|of| &*of.broker).collect();
     assert_eq!(missing, ["broker-b"], "{deleted:?}");
+    let way_back = format!("check --to {}", cluster.port());
+    cluster.migrate(&way_back).await.says(&["have yet to delete"]);
     let _b = cluster.registered_broker("broker-b").await;
     cluster.answers(1, &format!("/v1/kv/{PENDING_TOPICS}/orders"), 404).await;
+    assert!(!cluster.migrate(&way_back).await.stdout.contains("have yet to delete"));
     let route = cluster.client().route("orders", ReadMode::Linearizable).await.expect("read").value;
     assert_eq!(route, None);
 }
