@@ -101,9 +101,7 @@ impl InSync {
     }
 
     pub(super) fn disconnected(&mut self, id: u64, connection: u64) {
-        if self.slaves.get(&id).is_some_and(|slave| slave.connection == connection) {
-            self.slaves.remove(&id);
-        }
+        self.slaves.retain(|other, slave| (*other, slave.connection) != (id, connection));
     }
 
     /// The name cluster has, or had, this set in this epoch. That voids all requests that name an earlier one.

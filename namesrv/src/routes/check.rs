@@ -97,10 +97,8 @@ impl RouteTables {
 
     /// The derived index, computed from all rows.
     pub(super) fn derive_names(&self) -> OrdMap<Name, NameIndex> {
-        let mut names: OrdMap<Name, NameIndex> = OrdMap::new();
-        for (name, _) in &self.brokers {
-            names.insert(name.clone(), NameIndex::default());
-        }
+        let mut names: OrdMap<Name, NameIndex> =
+            self.brokers.keys().map(|name| (name.clone(), NameIndex::default())).collect();
         for (topic, row) in &self.topics {
             for (name, _) in &row.queues {
                 names.entry(name.clone()).or_default().topics.insert(topic.clone());

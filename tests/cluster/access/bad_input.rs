@@ -88,10 +88,9 @@ async fn client_hello(tls: &TlsClient) -> Vec<u8> {
     let (near, mut far) = duplex(64 << 10);
     let tls = tls.clone();
     let handshake = tokio::spawn(async move { tls.connect(near, "127.0.0.1:1").await.map(drop) });
-    let mut message = vec![0; 64 << 10];
-    let length = far.read(&mut message).await.expect("the client speaks first");
+    let mut message = Vec::with_capacity(64 << 10);
+    far.read_buf(&mut message).await.expect("the client speaks first");
     handshake.abort();
-    message.truncate(length);
     message
 }
 
