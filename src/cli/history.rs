@@ -152,10 +152,7 @@ fn line(event: &Event) -> String {
 
 /// Who has asked for something, and from where.
 pub(super) fn author(by: &Author) -> String {
-    match &by.host {
-        Some(host) => format!("{} from {host}", by.who),
-        None => by.who.clone(),
-    }
+    by.host.as_ref().map_or_else(|| by.who.clone(), |host| format!("{} from {host}", by.who))
 }
 
 /// Says why a topic has no route, or why its route is as it is

@@ -293,11 +293,9 @@ impl Notices {
             Vec::new()
         });
         for (queue, offset) in offsets {
-            let held = shared.held.lock().get(&queue).map(Arc::clone);
-            if let Some(held) = held {
-                tracing::warn!(%queue, to = offset, "the broker has moved the offset");
-                held.with(|state| state.seek(offset.max(0)));
-            }
+            let Some(held) = shared.held.lock().get(&queue).cloned() else { continue };
+            tracing::warn!(%queue, to = offset, "the broker has moved the offset");
+            held.with(|state| state.seek(offset.max(0)));
         }
     }
 }
