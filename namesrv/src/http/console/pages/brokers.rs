@@ -40,7 +40,9 @@ pub(super) async fn page(request: &PageRequest, caller: &AdmittedCaller) -> Page
     let on_page = |name: &str| paged.rows.iter().any(|live| live.key.name == name);
     let is_meant = |name: &str| is_found(name, wanted) || on_page(name);
     let names = tables.groups().map(|(name, _)| &**name).filter(|name| is_meant(name));
-    let names = names.sorted_by_cached_key(|name| !on_page(name));
+    // Groups whose members are all down come first, because no page has a row for them.
+    let is_up = |name: &str| tables.registrations_of(name).next().is_some();
+    let names = names.sorted_by_cached_key(|name| (is_up(name), !on_page(name)));
     let groups = groups(request, names.as_slice()).await;
     let headings =
         ["Broker", "Lease left", "Role", "Cluster", "Address", "#Topics", "#Epoch", "Action"];

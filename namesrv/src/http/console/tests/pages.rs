@@ -159,7 +159,10 @@ async fn broker_groups_show_their_members_and_who_is_alive() {
     assert!(!page.text.contains("<pair>") && !page.text.contains("no heartbeats"), "{}", page.text);
     scene.log.add_pair(&scene.service, "gone", false);
     scene.get(&visitor, "/console/brokers?q=gone").await.says(200, &["no heartbeats"]);
-    (0..20).for_each(|n| scene.log.add_pair(&scene.service, &format!("a-10911-{n}"), true));
-    scene.register(registration("gone", 1, &[]));
-    scene.get(&visitor, "/console/brokers?q=10911").await.says(200, &["no heartbeats", "1 more"]);
+    for name in (100..=150).map(|n| format!("a{n}")) {
+        scene.log.add_pair(&scene.service, &name, true);
+        scene.register(Register { key: BrokerKey { id: 2, ..master(&name) }, ..named(&name, &[]) });
+    }
+    scene.get(&visitor, "/console/brokers?page=2").await.says(200, &["a150-1:", "gone-1:"]);
+    scene.get(&visitor, "/console/brokers?q=C").await.says(200, &["a100-1:"]);
 }
