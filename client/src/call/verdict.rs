@@ -131,7 +131,7 @@ fn problem(raw: &RawAnswer) -> Problem {
     let mut problem = serde_json::from_slice::<Problem>(&raw.body).unwrap_or_else(|_| {
         let text = String::from_utf8_lossy(&raw.body[..raw.body.len().min(4 * MAX_EXCERPT_CHARS)]);
         let title = raw.status.canonical_reason().unwrap_or("unexpected status").to_owned();
-        let target = raw.headers.get(header::LOCATION);
+        let target = raw.headers.get(header::LOCATION).filter(|_| raw.status.is_redirection());
         let text = target.map_or(text, |to| format!("a redirect to {to:?} is not followed").into());
         let detail = text.trim().chars().take(MAX_EXCERPT_CHARS).collect();
         Problem { title, detail, ..Problem::default() }
