@@ -73,7 +73,7 @@ pub(super) async fn run(
         if pending.is_ok_and(|of| of.value.is_some_and(|topics| !topics.values.is_empty())) {
             report.notes.push(format!(
                 "Some brokers have yet to delete or change a topic (GET /v1/kv/{PENDING_TOPICS}): start them \
-                 before you stop Signpost, or repeat the change with mqadmin."
+                 before you stop Signpost, or repeat the change with mqadmin when they are back."
             ));
         }
     }

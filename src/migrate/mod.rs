@@ -109,7 +109,7 @@ pub(crate) struct ExportKv {
 /// Which KV namespaces are meant. RocketMQ's protocol has no request that lists them.
 #[derive(Debug, Args)]
 pub(crate) struct Namespaces {
-    /// A KV namespace beside ORDER_TOPIC_CONFIG; may be given several times. Others are left out
+    /// A KV namespace beside ORDER_TOPIC_CONFIG; may be given several times. Namespaces that no option names are left out
     #[arg(long, value_name = "NAME")]
     namespace: Vec<String>,
     /// The same for all namespaces that this kvConfig.json names

@@ -136,9 +136,9 @@ impl Report {
             ));
         } else if self.blocking(Kind::Route).next().is_some() {
             steps.push(
-                "Wait 30 s, in which all brokers register again. If routes still differ, repeat on both sides what was \
-                 done on one only: `mqadmin deleteTopic`, `wipeWritePerm`, or `deleteKvConfig` for an order configuration. \
-                 After an `addWritePerm`, restart that broker. End drains (`signpost drain`), and stop Signpost's own brokers."
+                "Wait 30 s, in which all brokers register again. If routes still differ, repeat on both sides what was done on one only: \
+                 `mqadmin deleteTopic`, `wipeWritePerm`, or `deleteKvConfig` for an order configuration. After an `addWritePerm`, restart \
+                 that broker. End the drains that `signpost drain` lists. Stop Signpost's own brokers once their messages are consumed."
                     .to_owned(),
             );
         }
