@@ -154,7 +154,7 @@ impl RoleNotice {
     fn of(service: &NameService, group: &Group) -> Self {
         // Whoever registers a broker chooses its address. A signature over free text could be repeated as another request.
         let is_plain = group.master_address().and_then(socket_of).is_some();
-        let key = service.key_for_brokers().filter(|_| is_plain);
+        let key = service.access.secrets.brokers_key().filter(|_| is_plain);
         let request = RemotingCommand::request(request::NOTIFY_BROKER_ROLE_CHANGED)
             .with_ext(master_header(group).to_ext())
             .with_body(in_sync_body(group));

@@ -1,11 +1,11 @@
-//! How replicas call brokers: over TLS with those that speak it, and signed if an operator has given a key for that.
+//! How replicas call brokers: over TLS with those that speak it.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 
 use signpost_raft::network::{Network, Tcp};
 use signpost_remoting::client::{Dial, Stream};
-use signpost_remoting::{Client, ClientOptions, DialTls, SigningKey};
+use signpost_remoting::{Client, ClientOptions, DialTls};
 use signpost_tls::{ServerCheck, TlsClient, TlsKeys};
 
 use super::Liveness;
@@ -59,11 +59,6 @@ impl NameService {
     /// set only once.
     pub fn dial_brokers_over(&self, network: Arc<dyn Network>) {
         self.liveness.network.set(network).ok();
-    }
-
-    /// The key with which calls to brokers are signed. `None` means that they are not signed.
-    pub(crate) fn key_for_brokers(&self) -> Option<Arc<SigningKey>> {
-        self.access.secrets.brokers_key()
     }
 }
 

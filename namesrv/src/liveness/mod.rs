@@ -19,7 +19,7 @@
 //! | `questions` | what replicas ask each other about brokers, and how they find the answers |
 //! | `evidence` | what the replicas know of one broker, and what follows from it (pure) |
 //! | `address` | which addresses may be dialled (pure) |
-//! | `calls` | brokers are called over TLS if they speak it, and with a signature |
+//! | `calls` | brokers are called over TLS if they speak it |
 //! | `presence` | the open request by which a broker that registers over HTTP has a connection |
 //! | `hosts` | the hosts that brokers call from, and whether they listen there |
 //! | `planted` | a wrapper around the judgement of evidence, with a bug for tests |

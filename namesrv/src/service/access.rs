@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use super::signing_secrets::SigningSecrets;
 use super::{AdmittedCaller, NameService};
 use crate::access::{
-    AccessMode, AccessRole, Caller, Denial, Identity, Need, RefusedCalls, SecretsKey, token_hash,
+    AccessMode, Caller, Denial, Identity, Need, RefusedCalls, SecretsKey, token_hash,
 };
 use crate::alarms::{Alarms, SECRETS_KEY};
 use crate::answers::ReplicaAccess;
@@ -54,7 +54,7 @@ impl NameService {
     ) -> Result<AdmittedCaller, ServiceError> {
         let call = call.into();
         self.access.check(&identity, need, address, &call)?;
-        let role = self.access.role_of(&identity);
+        let role = self.published.peek().tables.access().role_of(&identity);
         let caller = Arc::new(Caller { identity, role, address, call });
         Ok(AdmittedCaller { service: Arc::clone(self), caller })
     }
@@ -89,10 +89,6 @@ impl AccessControl {
 
     pub(crate) fn cluster_version(&self) -> u32 {
         self.published.peek().tables.cluster_version()
-    }
-
-    pub(crate) fn role_of(&self, identity: &Identity) -> AccessRole {
-        self.published.peek().tables.access().role_of(identity)
     }
 
     /// Checks whether a caller may make a call, and notes it if not. `address` is the host that it calls from. In open

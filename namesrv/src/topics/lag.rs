@@ -90,7 +90,7 @@ impl NameService {
         };
         let header = BrokerConsumeStatsHeader { is_order: false };
         let command = RemotingCommand::request(request::GET_BROKER_CONSUME_STATS);
-        let client = self.topics.client.signing_with(self.key_for_brokers());
+        let client = self.topics.client.signing_with(self.access.secrets.brokers_key());
         let answer = client.invoke(&address, command.with_ext(header.to_ext()), PATIENCE).await;
         let answer = answer
             .map_err(|error| format!("it does not answer at {address}: {}", error.cause()))?;

@@ -201,7 +201,8 @@ impl<'s> LockedTopic<'s> {
         ext: ExtFields,
         until: Instant,
     ) -> Result<RemotingCommand, String> {
-        let client = self.service.topics.client.signing_with(self.service.key_for_brokers());
+        let key = self.service.access.secrets.brokers_key();
+        let client = self.service.topics.client.signing_with(key);
         // A call may arrive late, on a connection that was given up. By the name cluster and its log index, an embedded
         // broker ignores a change that is older than what it has done.
         let cluster = self.service.log.status().cluster.map(|uuid| uuid.to_string());
