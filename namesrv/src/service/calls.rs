@@ -325,13 +325,12 @@ impl NameService {
         asked: Vec<RenewalWithIdentity>,
         deadline: Instant,
     ) -> Result<Vec<StockRenewalAnswer>, ServiceError> {
-        let is_allowed = |RenewalWithIdentity { identity, renewal }: &RenewalWithIdentity| {
-            self.access.allows(identity, &Need::broker(&renewal.key))
-        };
-        let allowed: Vec<bool> = asked.iter().map(is_allowed).collect();
-        let asked = asked.into_iter().zip(&allowed);
-        let renewals: Vec<StockRenewal> =
-            asked.filter(|(_, allowed)| **allowed).map(|(asked, _)| asked.renewal).collect();
+        let (mut allowed, mut renewals) = (Vec::new(), Vec::<StockRenewal>::new());
+        for RenewalWithIdentity { identity, renewal } in asked {
+            let is_allowed = self.access.allows(&identity, &Need::broker(&renewal.key));
+            allowed.push(is_allowed);
+            renewals.extend(is_allowed.then_some(renewal));
+        }
         let mut answers = self.lessor.renew_unchanged(&renewals, deadline).await?.into_iter();
         let answer = |allowed: bool| if allowed { answers.next() } else { None };
         let answers = allowed.into_iter().map(answer);

@@ -170,10 +170,7 @@ impl Registrations {
         renewal: StockRenewal,
         deadline: Instant,
     ) -> RenewalResult {
-        let attempt = || async {
-            let answer = timeout_at(deadline, self.send_in_batch(caller.renewal(renewal.clone())));
-            answer.await.unwrap_or_else(|_| Err(Unavailable::NoQuorum.into()))
-        };
+        let attempt = || self.send_in_batch(caller.renewal(renewal.clone()), deadline);
         let answer = retry(deadline, is_temporary, attempt).await?;
         if let StockRenewalAnswer::Unchanged { .. } = answer {
             let (key, epoch, now) = (&renewal.key, renewal.epoch, Instant::now());
@@ -189,12 +186,13 @@ impl Registrations {
     ///
     /// # Errors
     /// Too many renewals wait, or the leader cannot be reached.
-    async fn send_in_batch(&self, renewal: RenewalWithIdentity) -> RenewalResult {
+    async fn send_in_batch(&self, renewal: RenewalWithIdentity, until: Instant) -> RenewalResult {
         let (sender, answer) = oneshot::channel();
         if let Err(TrySendError::Full(_)) = self.renewals.try_send((renewal, sender)) {
             return Err(ServiceError::overloaded("registrations"));
         }
-        answer.await.unwrap_or_else(|_| Err(Unavailable::Stopping.into()))
+        let answer = timeout_at(until, answer).await.map_err(|_| Unavailable::NoQuorum)?;
+        answer.unwrap_or_else(|_| Err(Unavailable::Stopping.into()))
     }
 }
 
