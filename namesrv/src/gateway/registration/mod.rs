@@ -196,8 +196,7 @@ impl Registrations {
             |error: &_| matches!(error, RegistrationError::Service(why) if is_temporary(why));
         let compared = retry(deadline, may_succeed_later, || async {
             let read = timeout_at(deadline, self.read(&pending, &permit)).await;
-            let register =
-                read.unwrap_or_else(|_| Err(ServiceError::overloaded("registrations").into()))?;
+            let register = read.map_err(|_| ServiceError::overloaded("registrations"))??;
             let former = self.requests.lock().broker(*connection, key).and_then(|of| of.former);
             let registering = caller.register_stock(register, former, deadline);
             Ok(poll_blocking_if(permit.is_large, registering).await?)

@@ -189,10 +189,9 @@ impl RegistrationDecoder {
     ) -> T {
         let large_decode_permit = Arc::clone(&self.large_decode_permit).acquire_owned().await;
         let done = tokio::task::spawn_blocking(move || {
-            let done = work();
-            // The permit is released only here, so the next job waits for this one even if the caller was cancelled.
-            drop(large_decode_permit);
-            done
+            // The permit is held until the work ends, so the next job waits for this one even if the caller was cancelled.
+            let _permit = large_decode_permit;
+            work()
         });
         match done.await {
             Ok(done) => done,
