@@ -19,14 +19,14 @@ pub fn request(
 ) -> RemotingCommand {
     let long = "x".repeat(10_000);
     let values = [&VALUES[..], values, &[&*long]].concat();
-    let mut request = RemotingCommand::request(codes[random.below(codes.len())]);
+    let mut request = RemotingCommand::request(*random.pick(codes));
     for field in fields {
         if random.one_in(2) {
-            request.ext.insert(*field, values[random.below(values.len())]);
+            request.ext.insert(*field, *random.pick(&values));
         }
     }
     request.header = if random.one_in(2) { HeaderKind::Json } else { HeaderKind::Binary };
-    request.version = [0, 36, 317, 409, 479, i32::from(i16::MAX)][random.below(6)];
+    request.version = *random.pick(&[0, 36, 317, 409, 479, i32::from(i16::MAX)]);
     let body = match random.below(6 + bodies.len()) {
         0 | 1 => Vec::new(),
         2 => b"null".to_vec(),

@@ -31,7 +31,7 @@ pub(crate) fn step(seed: u64, number: u64, is_calm: bool) -> Step {
     let mut chance = Random::fork(seed, number);
     let topic = *chance.pick(&TOPICS);
     let by = *chance.pick(&Operator::ALL);
-    let (broker, turn) = (chance.below(BROKERS.len()), chance.below(1000) as u32);
+    let (broker, turn) = (chance.below(BROKERS.len()), chance.below(1000));
     let change = |change, turn| Step::Change { topic, by, change, turn };
     match chance.below(100) {
         0..40 => Step::Send { topic, count: chance.below(8) + 1, turn },

@@ -73,7 +73,7 @@ impl BrokerGroup {
         }
         self.next = now + self.random.millis(GAP_MS.0, GAP_MS.1);
         let master = self.logs.lock().master().filter(|_| self.random.percent(60));
-        let number = master.unwrap_or_else(|| self.random.below(MEMBERS as u64) as usize);
+        let number = master.unwrap_or_else(|| self.random.below(MEMBERS));
         let until = now + self.random.millis(HOLDS_MS.0, HOLDS_MS.1);
         self.until[number] = self.until[number].max(Some(until));
         let fault = match self.random.below(10) {
