@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};
+use std::future::ready;
 use std::io::{Read as _, Write as _};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -86,7 +87,7 @@ impl Stage<'_> {
             let consumer = builder.start().await.expect("started");
             let file = open(&self.journals.join(group));
             tasks.spawn(consumer.run(4, std::future::pending::<()>(), move |message| {
-                std::future::ready(append(&file, name, &message))
+                ready(append(&file, name, &message))
             }));
         }
         tasks
@@ -95,12 +96,9 @@ impl Stage<'_> {
     /// Waits until the next `count` messages of each queue are processed. Returns by whom, for each queue.
     async fn next(&self, journal: &mut Journal, count: u64) -> Vec<Vec<String>> {
         let from = *self.ends.lock();
-        until_within(PATIENCE * 5, &format!("{} reads on from {from:?}", journal.group), || {
-            journal.read();
-            let of = |queue| journal.of(queue, from[queue]..from[queue] + count).ok_or(queue);
-            std::future::ready((0..QUEUES).map(of).collect::<Result<Vec<_>, _>>())
-        })
-        .await
+        let what = format!("{} reads on from {from:?}", journal.group);
+        let offsets = |queue: usize| from[queue]..from[queue] + count;
+        until_within(PATIENCE * 5, &what, || ready(journal.readers(offsets))).await
     }
 
     /// Waits until each queue has one reader, and these members and those in this process have equal shares.
@@ -184,12 +182,8 @@ async fn a_stock_broker_5_on_the_name_cluster_serves_the_program_and_mixed_group
 
     let ends = *stage.ends.lock();
     for journal in &mut journals {
-        let processed = until("every message is processed", || {
-            journal.read();
-            let of = |queue| journal.of(queue, 0..ends[queue]).ok_or((journal.group, queue));
-            std::future::ready((0..QUEUES).map(of).collect::<Result<Vec<_>, _>>())
-        });
-        processed.await;
+        let what = format!("{} has processed every message", journal.group);
+        until(&what, || ready(journal.readers(|queue| 0..ends[queue]))).await;
     }
 }
 
@@ -239,9 +233,14 @@ impl Journal {
         }
     }
 
-    /// Who has processed these messages of a queue, once for each time. `None` means that one of them is missing.
-    fn of(&self, queue: usize, offsets: Range<u64>) -> Option<Vec<String>> {
-        let each = offsets.map(|offset| self.members.get(&(queue, offset)).cloned());
-        Some(each.collect::<Option<Vec<_>>>()?.concat())
+    /// Reads the new lines, and returns who has processed these messages of each queue, once for each time. The error is
+    /// a queue in which one of them is missing.
+    fn readers(&mut self, wanted: impl Fn(usize) -> Range<u64>) -> Result<Vec<Vec<String>>, usize> {
+        self.read();
+        let of = |queue: usize| {
+            let each = wanted(queue).map(|offset| self.members.get(&(queue, offset)).cloned());
+            each.collect::<Option<Vec<_>>>().map(|names| names.concat()).ok_or(queue)
+        };
+        (0..QUEUES).map(of).collect()
     }
 }
