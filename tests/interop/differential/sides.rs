@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use signpost_chaos::verdict::Counters;
 use signpost_remoting::client::Client;
 use signpost_remoting::{RemotingCommand, request};
 use signpost_testkit::wait::until_within;
@@ -26,7 +27,7 @@ pub(crate) struct Sides {
     /// The last requests.
     recent: VecDeque<String>,
     /// How often each intended difference was met.
-    met: BTreeMap<&'static str, u64>,
+    met: Counters,
 }
 
 impl Sides {
@@ -100,7 +101,7 @@ impl Sides {
     }
 
     pub(crate) fn meet(&mut self, difference: &Difference) {
-        *self.met.entry(difference.what).or_default() += 1;
+        self.met.add(difference.what, 1);
     }
 
     pub(crate) fn count(&self, code: i32) -> u64 {
@@ -123,15 +124,14 @@ impl Sides {
     pub(crate) fn report(&self) {
         eprintln!("{} requests, by code: {:?}", self.total(), self.counts);
         for Difference { what, because, .. } in INTENDED {
-            let met = self.met.get(what).copied().unwrap_or_default();
-            eprintln!("differs on purpose, {met} times: {what}; {because}");
+            eprintln!("differs on purpose, {} times: {what}; {because}", self.met.get(what));
         }
     }
 
     /// Differences of the list that were never met: they are none any more.
     pub(crate) fn unmet(&self) -> Vec<&'static str> {
         let all = INTENDED.iter().map(|difference| difference.what);
-        all.filter(|what| !self.met.contains_key(what)).collect()
+        all.filter(|what| self.met.get(what) == 0).collect()
     }
 
     fn note(&mut self, request: &RemotingCommand) {

@@ -1,7 +1,8 @@
 //! What a run has done, so that one in which too little happened is no proof.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
+
+use signpost_chaos::verdict::Counters;
 
 use super::brokers::Trouble;
 use super::clients::Outcome;
@@ -10,13 +11,13 @@ use super::operators::{Operator, Told};
 #[derive(Debug, Default)]
 pub(crate) struct Tally {
     pub(crate) steps: u64,
-    counts: BTreeMap<String, u64>,
+    counts: Counters,
     slowest_agreement: Duration,
 }
 
 impl Tally {
     pub(crate) fn count(&mut self, what: String) {
-        *self.counts.entry(what).or_default() += 1;
+        self.counts.add(&what, 1);
     }
 
     pub(crate) fn change(&mut self, by: Operator, told: &Told) {
@@ -32,15 +33,14 @@ impl Tally {
     /// Prints the counts. It panics if there was too little of something for this many steps.
     pub(crate) fn assert_enough(&self) {
         eprintln!("{self:#?}");
-        let at_least = |what: &str, least| {
-            assert!(*self.counts.get(what).unwrap_or(&0) >= least, "too few {what}")
-        };
+        let at_least =
+            |what: &str, least| assert!(self.counts.get(what) >= least, "too few {what}");
         at_least("messages done", self.steps / 5);
         for by in Operator::ALL {
             at_least(&format!("changes by {by:?} done"), self.steps / 100);
         }
         // A short run may lack one kind of fault by chance.
-        let had_fault = self.counts.keys().any(|what| what.starts_with("brokers"));
+        let had_fault = self.counts.0.keys().any(|what| what.starts_with("brokers"));
         assert!(had_fault || self.steps < super::STEPS, "no broker had a fault");
         for kind in Trouble::ALL {
             at_least(&format!("brokers {kind:?}"), self.steps / 500);
