@@ -6,8 +6,9 @@ use std::task::{Context, Poll, Waker};
 
 use clap::Args;
 use rustix::time::{ClockId, clock_gettime};
+use signpost_chaos::workload::session;
 use signpost_namesrv::routes::command::{
-    BrokerKey, Claim, QueueConfig, Register, RouteCommand, RouteOutcome, Unregister,
+    BrokerKey, Claim, QueueConfig, RouteCommand, RouteOutcome, Unregister,
 };
 use signpost_namesrv::routes::{Pace, RouteTables};
 use signpost_testkit::report;
@@ -98,9 +99,8 @@ fn key(number: usize) -> BrokerKey {
 fn registration(number: usize, topics: usize, seq: u32) -> RouteCommand {
     let queues =
         QueueConfig { read_queues: seq, write_queues: seq, perm: 6, sys_flag: 0, order: false };
-    let topics = (0..topics).map(|topic| (fixture::topic(topic), &queues)).collect();
+    let topics = (0..topics).map(|topic| (fixture::topic(topic), queues.clone())).collect();
     let claim = Claim { incarnation: 1, seq: seq.into() };
     let ttl = std::time::Duration::from_secs(120);
-    let empty = signpost_chaos::workload::session::registration(key(number), claim, ttl, [].into());
-    RouteCommand::Register(Register { topics, ..empty })
+    RouteCommand::Register(session::registration(key(number), claim, ttl, topics))
 }
