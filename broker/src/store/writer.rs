@@ -103,14 +103,13 @@ impl Writer {
     /// Ends the log with the commit mark of an empty batch. If the last real batch is damaged later, the next start then
     /// knows that it was complete, and does not cut it off as an interrupted write.
     fn close(&mut self) {
+        let is_working = self.log.failure.check().is_ok();
         if self.replica.is_some() || self.role != WriterRole::Standalone {
             // A replicated log gets no final mark, because it must stay identical on all members.
-            if self.log.failure.check().is_ok()
-                && let Err(error) = self.keep_confirmed()
-            {
+            if is_working && let Err(error) = self.keep_confirmed() {
                 tracing::warn!(%error, "cannot note the confirm offset; nothing is lost");
             }
-        } else if self.log.failure.check().is_ok()
+        } else if is_working
             && self.segment.fits(self.end, 0)
             && let Err(error) = self.write_batch()
         {
