@@ -97,14 +97,14 @@ impl Store {
         if let Some(last) = old[..cleaned.expired].last() {
             self.drop_before(*last)?;
         }
-        let mut used = self.reserve_and_measure();
+        let mut used = self.reserve_and_measure()?;
         for segment in old[cleaned.expired..].iter().take(FORCED_MAX) {
             if used <= clean_above {
                 break;
             }
             self.drop_before(*segment)?;
             cleaned.forced += 1;
-            used = self.reserve_and_measure();
+            used = self.reserve_and_measure()?;
         }
         cleaned.refusing = used > refuse_above;
         let percent = if cleaned.refusing { (used * 100.0).round().max(1.0) } else { 0.0 };
@@ -122,7 +122,7 @@ impl Store {
     }
 
     /// Restores the reserve, and returns the used share of the disk with it.
-    fn reserve_and_measure(&self) -> f64 {
+    fn reserve_and_measure(&self) -> Result<f64, StoreError> {
         let disk = &self.reader.0.derived.files.disk;
         // A checkpoint may begin an index file, however small the segments are. In a broker this is 16 MiB.
         let bytes = 32 * u64::from(self.options.index_entries);
@@ -130,7 +130,7 @@ impl Store {
         if !exists && let Err(error) = disk.create(RESERVE_DIRECTORY, 0, Space::Reserved(bytes)) {
             tracing::warn!(%error, "no room is reserved");
         }
-        self.reader.stats().disk_used_ratio
+        disk.used_ratio().context("tell how full the disk is")
     }
 
     /// Notes which segments are full, so that their age begins now at the latest; see [`Self::clean`]. This blocks the

@@ -113,6 +113,9 @@ async fn a_filling_disk_takes_the_oldest_segments_and_then_refuses() {
     let (disk, store) = filled(SMALL_FILES, 200).await;
     let segments = disk.files("commitlog").len();
     assert!(segments > 11);
+    disk.state().used_ratio = f64::NAN;
+    assert_contains(&store.clean(0, u64::MAX).unwrap_err(), &["how full the disk is"]);
+    assert_eq!(disk.files("commitlog").len(), segments);
     disk.state().used_ratio = 0.86;
     let cleaned = clean(&store, 0);
     assert_eq!((cleaned.expired, cleaned.forced, cleaned.refusing), (0, 10, false));

@@ -40,7 +40,7 @@ pub(super) struct SimState {
     pub(super) syncs: u64,
     /// Syncs of files in directories that begin so do nothing.
     pub(super) ignored_syncs: Option<&'static str>,
-    /// The used share of the disk. The reserve is a tenth of it.
+    /// The used share of the disk. The reserve is a tenth of it. NaN makes the measurement fail.
     pub(super) used_ratio: f64,
 }
 
@@ -217,7 +217,8 @@ impl Disk for SimDisk {
 
     fn used_ratio(&self) -> io::Result<f64> {
         let share = if self.files("reserve").is_empty() { 0.9 } else { 1.0 };
-        Ok(self.state().used_ratio * share)
+        let used = self.state().used_ratio * share;
+        if used.is_nan() { Err(io::ErrorKind::TimedOut.into()) } else { Ok(used) }
     }
 }
 
