@@ -252,6 +252,8 @@ impl<T: Table> Written<T> {
     }
 
     fn write_whole(&mut self) -> io::Result<()> {
+        // If a step below fails, the old file of changes may not fit the table, so it must not be appended to.
+        self.changes = None;
         self.whole_bytes = write(&self.path, &self.table)?;
         // The changes so far are in the table now; if they stay, a start sees by their version that
         // they are old.

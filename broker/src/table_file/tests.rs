@@ -106,7 +106,7 @@ async fn what_was_not_decided_or_not_written_changes_nothing() {
     std::fs::remove_dir_all(path.parent().unwrap()).unwrap();
     // Into a file that has gone; then there is no place for a new one.
     file.set("b", Some(1)).await.unwrap();
-    file.written.lock().await.changes = None;
+    file.replace(|table| table.of.clear()).await.unwrap_err();
     file.set("c", Some(1)).await.unwrap_err();
     assert_eq!(file.get().of.keys().collect::<Vec<_>>(), ["a", "b"]);
     std::fs::create_dir(path.parent().unwrap()).unwrap();
