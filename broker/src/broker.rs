@@ -8,6 +8,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32};
 
+use futures_util::future::{BoxFuture, FutureExt as _, Shared, TryFutureExt as _};
 use parking_lot::Mutex;
 use signpost_client::tls::PortSecurity;
 use signpost_client::types::Registration;
@@ -85,7 +86,7 @@ pub struct Broker {
     addr: SocketAddr,
     metrics_addr: Option<SocketAddr>,
     stop: CancellationToken,
-    task: AbortOnDropHandle<Exit>,
+    task: Shared<BoxFuture<'static, Exit>>,
     _name_replicas: AbortOnDropHandle<()>,
 }
 
@@ -179,6 +180,8 @@ impl Broker {
         let listeners = Listeners { clients: listener, metrics, stock_slaves };
         let running = running::run(listeners, service, mode, topic_changes, stop.clone());
         let task = AbortOnDropHandle::new(tokio::spawn(running));
+        let failed = |panic| Exit::Failed(format!("the broker's task ended: {panic}"));
+        let task = task.unwrap_or_else(failed).boxed().shared();
         Ok(Self { addr, metrics_addr, stop, task, _name_replicas })
     }
 
@@ -194,8 +197,7 @@ impl Broker {
 
     /// Waits until it has ended by itself: it was superseded, its store has failed, or a part of it has panicked.
     pub async fn ended(&mut self) -> Exit {
-        let ended = (&mut self.task).await;
-        ended.unwrap_or_else(|panic| Exit::Failed(format!("the broker's task ended: {panic}")))
+        self.task.clone().await
     }
 
     /// Unregisters, answers the requests that are under way, stores what is queued, and ends.

@@ -92,6 +92,7 @@ impl Client {
         epoch: u64,
         wait: Duration,
     ) -> CallResult<PresenceHeld> {
+        let wait = wait.min(crate::DURATION_MAX);
         let request = Request::write(Method::POST, broker.path("/presence"))
             .idempotent_if(true)
             .query("wait", format!("{}ms", wait.as_millis()))

@@ -100,7 +100,7 @@ async fn the_replica_that_holds_a_presence_is_not_asked_first_because_of_that() 
     let held = Scripted { body: r#"{"reachable":true}"#.into(), ..Scripted::problem(200, "") };
     fake.script(0, [Scripted::problem(503, r#","reason":"stopping""#)]);
     fake.script(1, [held]);
-    client.show_presence(&broker(), 1, Duration::from_secs(1)).await.expect("the second holds it");
+    client.show_presence(&broker(), 1, Duration::MAX).await.expect("the second holds it");
     // The first replica's refusal is forgotten by then.
     sleep(Duration::from_secs(600)).await;
     client.route("t", ReadMode::Local).await.expect("answered");
