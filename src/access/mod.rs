@@ -50,7 +50,7 @@ pub(crate) async fn run(options: &AccessArgs, format: Format) -> Result<u8, Fail
             }
             let prepared = PreparedProof::prepare(name, proof, SecretKind::Token)?;
             let put = client.put_credential(name, &credential).await;
-            put.map_err(|error| prepared.not_added(error))?;
+            put.map_err(|error| prepared.not_added(error, false))?;
             let advice = format!("{name} is there, without this proof: `rotate` adds another one");
             give(&client, name, &prepared, format).await.map_err(|why| why.with_line(advice))?;
         }
@@ -191,7 +191,7 @@ async fn give(
     format: Format,
 ) -> Result<(), Failure> {
     let added = client.add_proof(credential, &prepared.proof).await;
-    let added = added.map_err(|error| prepared.not_added(error))?.value;
+    let added = added.map_err(|error| prepared.not_added(error, true))?.value;
     let shown = prepared.shown(credential, &added);
     Ok(output::answer(format, &shown, || shown.for_people())?)
 }

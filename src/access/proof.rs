@@ -114,9 +114,9 @@ impl PreparedProof {
     }
 
     /// Why the proof was not added. Its file goes, unless it may have been added after all.
-    pub(crate) fn not_added(&self, error: CallError) -> Failure {
+    pub(crate) fn not_added(&self, error: CallError, was_sent: bool) -> Failure {
         let Some(file) = &self.file else { return error.into() };
-        if error.is_definite() {
+        if !was_sent || error.is_definite() {
             // If it cannot be removed, it does no harm.
             let _ = fs::remove_file(file);
             return error.into();
