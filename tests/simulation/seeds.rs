@@ -133,7 +133,7 @@ fn main() -> ExitCode {
         return one(seed);
     }
     // These two are asked for by their names only.
-    let named = std::env::args().nth(1);
+    let named = std::env::args().skip(1).find(|word| !word.starts_with('-'));
     let tests: &[harness::Test] = match named.as_deref() {
         Some("repeats") => &[("repeats", repeats)],
         Some("planted") => &[("planted", planted)],
@@ -221,6 +221,7 @@ fn repeats() -> Result<(), String> {
 
 /// Runs a seed again, and compares all that its clients saw, with its times.
 fn repeat(&Report { seed, ref fingerprint, .. }: &Report) -> Result<(), String> {
+    assert!(!fingerprint.is_empty(), "seed {seed} has crashed, so there is nothing to compare");
     let same = each_in_its_process(seed..seed + 1, &[], |_| true)[0].fingerprint == *fingerprint;
     if same { Ok(()) } else { Err(format!("seed {seed} took another course the second time")) }
 }

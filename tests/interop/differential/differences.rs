@@ -91,8 +91,9 @@ pub(crate) const INTENDED: &[Difference] = &[
          (trap: the lying header)",
         |request, ours, stock| {
             let explained = request.code == request::REGISTER_BROKER
-                && ours.code == response::SUCCESS
-                && stock.code == response::SYSTEM_ERROR;
+                && request.ext.get("compressed") == Some("false")
+                && request.body.first() != Some(&b'{')
+                && (ours.code, stock.code) == (response::SUCCESS, response::SYSTEM_ERROR);
             explained && same(ours, stock)
         },
     ),
