@@ -71,7 +71,7 @@ pub(crate) async fn run(options: &GroupsArgs, format: Format) -> Result<u8, Fail
             output::answer(format, &list, || members(&list.groups))?;
             if list.groups.is_empty() {
                 output::complain(
-                    "signpost: no groups; if brokers wait to join one, `signpost cluster finish-upgrade` may be missing",
+                    "signpost: no groups; a group needs `signpost cluster finish-upgrade`, and brokers that use this cluster as their controller",
                 );
             }
             return Ok(OK);
