@@ -186,16 +186,18 @@ async fn ask(at: SocketAddr, request: &[u8]) -> Result<()> {
 }
 
 /// Calls at a fixed pace, and returns the p99 in ms. Each latency counts from when the call was due: one that is slow
-/// delays those behind it, as it would a client's.
+/// delays those behind it, as it would a client's. Calls that are overdue at the stop are still made.
 async fn call(at: SocketAddr, request: Vec<u8>, stop: CancellationToken) -> Result<f64> {
     let mut connection = Connection::open(at).await?;
     let mut due = interval(PACE);
     due.set_missed_tick_behavior(MissedTickBehavior::Burst);
-    let mut latencies_ms = Vec::new();
-    while !stop.is_cancelled() {
+    let (mut latencies_ms, mut stopped) = (Vec::new(), None);
+    loop {
         let due = due.tick().await;
+        if stop.is_cancelled() && due >= *stopped.get_or_insert_with(Instant::now) {
+            return Ok(report::percentile(latencies_ms, 0.99));
+        }
         connection.ask(&request).await?;
         latencies_ms.push(due.elapsed().as_secs_f64() * 1e3);
     }
-    Ok(report::percentile(latencies_ms, 0.99))
 }
