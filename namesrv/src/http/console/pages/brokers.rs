@@ -15,7 +15,7 @@ use super::Section;
 use crate::controller::GroupState;
 use crate::history::author;
 use crate::routes::command::BrokerKey;
-use crate::routes::{Registration, RouteTables, span};
+use crate::routes::{Drain, Registration, span};
 use crate::service::AdmittedCaller;
 
 /// How many drains are listed. The search finds the others.
@@ -40,9 +40,11 @@ pub(super) async fn page(request: &PageRequest, caller: &AdmittedCaller) -> Page
     let on_page = |name: &str| paged.rows.iter().any(|live| live.key.name == name);
     let is_meant = |name: &str| is_found(name, wanted) || on_page(name);
     let names = tables.groups().map(|(name, _)| &**name).filter(|name| is_meant(name));
-    // Groups whose members are all down come first, because no page has a row for them.
-    let is_up = |name: &str| tables.registrations_of(name).next().is_some();
-    let names = names.sorted_by_cached_key(|name| (is_up(name), !on_page(name)));
+    // Names whose brokers are all down come first, because no page has a row for them.
+    let rank = |name: &str| (tables.registrations_of(name).next().is_some(), !on_page(name));
+    let names = names.sorted_by_cached_key(|name| rank(name));
+    let drained = tables.drains().map(|(name, drain)| (&**name, &**drain));
+    let drained = drained.filter(|of| is_meant(of.0)).sorted_by_cached_key(|of| rank(of.0));
     let groups = groups(request, names.as_slice()).await;
     let headings =
         ["Broker", "Lease left", "Role", "Cluster", "Address", "#Topics", "#Epoch", "Action"];
@@ -53,7 +55,7 @@ pub(super) async fn page(request: &PageRequest, caller: &AdmittedCaller) -> Page
         (table("Brokers", &headings, rows))
         (paged.links("broker", request.path, &request.fields, &["q"]))
         (groups)
-        @if sees_drains { (drains(request, tables, is_meant)) }
+        @if sees_drains { (drains(request, drained.as_slice())) }
     };
     Ok(Page::live(Section::Brokers, "Brokers", body))
 }
@@ -98,8 +100,7 @@ fn row(live: &Registration, left_ms: Option<u64>, is_drained: bool) -> Markup {
 }
 
 /// A drain outlasts the registrations of its broker, so drains have a list of their own.
-fn drains(request: &PageRequest, tables: &RouteTables, is_meant: impl Fn(&str) -> bool) -> Markup {
-    let drains: Vec<_> = tables.drains().filter(|(broker, _)| is_meant(broker)).collect();
+fn drains(request: &PageRequest, drains: &[(&str, &Drain)]) -> Markup {
     let rows = html! {
         @for (broker, drain) in drains.iter().take(DRAINS) {
             tr {

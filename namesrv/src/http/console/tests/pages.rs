@@ -144,10 +144,11 @@ async fn the_longest_names_that_grow_most_by_escaping_fit_too() {
     let (operator, due) = (scene.service.by_operator(), scene.service.deadline());
     for broker in (0..60).map(long) {
         scene.register(named(&broker, &topics));
-        let drain = Some((60_000, broker.clone()));
+        let drain = Some((60_000, format!("{}!", &broker[1..])));
         operator.set_drain(broker, drain, true, due).await.expect("drained");
     }
     assert_no_page_is_large(&scene, &long(0), topics[0]).await;
+    scene.get(&Browser::new(), "/console/brokers?page=2").await.says(200, &["0059!"]);
 }
 
 #[tokio::test(start_paused = true)]
