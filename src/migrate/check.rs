@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use futures_util::{StreamExt as _, stream};
-use signpost_client::ReadMode;
 use signpost_client::types::PENDING_TOPICS;
+use signpost_client::{CallError, ReadMode};
 use signpost_tls::{ServerCheck, TlsClient, TlsKeys};
 
 use super::compare::{Answer, Difference, Kind, Side, compare, compare_route};
@@ -65,17 +65,21 @@ pub(super) async fn run(
     let mut report = Report::new(source, states, namespaces, differences, options.limit);
     if source == Side::Signpost {
         let cluster = target.client()?;
-        if cluster.groups().await.is_ok_and(|list| !list.value.groups.is_empty()) {
-            let note = "Signpost is the controller of broker groups: do not stop it before they have another one.";
-            report.notes.push(note.to_owned());
-        }
+        let mut warn = |found: Result<bool, CallError>, note: &str| match found {
+            Ok(found) => report.notes.extend(found.then(|| note.to_owned())),
+            Err(error) => report.notes.push(format!("Not checked ({error}), but possible: {note}")),
+        };
+        let note = "Signpost is the controller of broker groups: do not stop it before they have another one.";
+        warn(cluster.groups().await.map(|list| !list.value.groups.is_empty()), note);
+        let drains = cluster.drains(ReadMode::Linearizable).await;
+        let note = "Some brokers are drained (`signpost drain`): they get messages again without Signpost.";
+        warn(drains.map(|list| !list.value.drains.is_empty()), note);
         let pending = cluster.kv_namespace(PENDING_TOPICS, ReadMode::Linearizable).await;
-        if pending.is_ok_and(|of| of.value.is_some_and(|topics| !topics.values.is_empty())) {
-            report.notes.push(format!(
-                "Some brokers have yet to delete or change a topic (GET /v1/kv/{PENDING_TOPICS}): start them \
-                 before you stop Signpost, or repeat the change with mqadmin when they are back."
-            ));
-        }
+        let note = format!(
+            "Some brokers have yet to delete or change a topic (GET /v1/kv/{PENDING_TOPICS}): start them \
+             before you stop Signpost, or repeat the change with mqadmin when they are back."
+        );
+        warn(pending.map(|of| of.value.is_some_and(|topics| !topics.values.is_empty())), &note);
     }
     output::answer(format, &report, || report.to_string())?;
     Ok(if report.ready { OK } else { FAILED })

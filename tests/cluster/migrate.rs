@@ -73,7 +73,7 @@ fn differences(report: &Value) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn the_way_back_warns_of_groups_that_would_lose_their_controller() {
+async fn the_way_back_warns_of_groups_and_drains() {
     let mut cluster = Cluster::upgraded(settings().allow("broker group")).await;
     let old = Old::start(&mut cluster, "one", "").await;
     let check = format!("check --to {}", old.address);
@@ -82,7 +82,9 @@ async fn the_way_back_warns_of_groups_that_would_lose_their_controller() {
     assert!(!cluster.migrate(&check).await.stdout.contains(warning));
 
     GroupBroker::new("a", 1, &cluster.name_servers()).await.join(PATIENCE).await;
-    cluster.migrate(&check).await.says(&[warning]);
+    register(&cluster.client_with(patient()), "b", &["orders"], (1, 1)).await.unwrap();
+    cluster.signpost("drain b --for 2h --reason disk --force").await.ok();
+    cluster.migrate(&check).await.says(&[warning, "\nSome brokers are drained"]);
 }
 
 #[tokio::test]
