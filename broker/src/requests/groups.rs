@@ -137,8 +137,9 @@ impl Service {
         for queue_id in 0..topic.read_queue_nums.cast_signed() {
             let consumer_offset = offsets.get(&queue_id).copied().unwrap_or_default();
             let last = self.reader.store_time(name, queue_id, consumer_offset - 1);
+            let bounds = self.reader.try_bounds(name, queue_id).map_err(Refused::not_read)?;
             let progress = Progress {
-                broker_offset: self.reader.bounds(name, queue_id).max_offset,
+                broker_offset: bounds.max_offset,
                 consumer_offset,
                 last_timestamp: last.map_err(Refused::not_read)?.unwrap_or_default(),
                 pull_offset: consumer_offset,
@@ -198,7 +199,8 @@ impl Service {
     /// The offset that is asked for. Reads files.
     fn reset_to(&self, header: &ResetOffsetHeader, queue_id: i32) -> Result<i64, Refused> {
         let ResetOffsetHeader { group, topic, timestamp_ms, is_force, .. } = header;
-        let QueueBounds { min_offset, max_offset } = self.reader.bounds(topic, queue_id);
+        let QueueBounds { min_offset, max_offset } =
+            self.reader.try_bounds(topic, queue_id).map_err(Refused::not_read)?;
         let named = header.offset.filter(|offset| *offset >= 0 && header.queue_id >= Some(0));
         if let Some(offset) = named {
             if !(min_offset..=max_offset).contains(&offset) {

@@ -43,9 +43,9 @@ impl Service {
     }
 
     fn is_young(&self, topic: &str, queue_id: i32) -> Result<bool, Refused> {
-        let QueueBounds { min_offset, max_offset } = self.reader.bounds(topic, queue_id);
-        if min_offset != 0 || max_offset == 0 {
-            return Ok(min_offset == 0);
+        let bounds = self.reader.try_bounds(topic, queue_id).map_err(Refused::not_read)?;
+        if bounds.min_offset != 0 || bounds.max_offset == 0 {
+            return Ok(bounds.min_offset == 0);
         }
         let limits = Limits { messages: 1, bytes: 1 };
         let first =
@@ -91,7 +91,7 @@ impl Service {
     /// GET_MAX_OFFSET (30), which is the next to be written, and GET_MIN_OFFSET (31). Both are 0 in an unknown topic.
     pub(super) async fn queue_bound(self: Arc<Self>, request: RemotingCommand) -> Answer {
         let QueueHeader { topic, queue_id } = QueueHeader::from_ext(&request.ext)?;
-        let bounds = self.reading(move |reader| Ok(reader.bounds(&topic, queue_id.cast_signed())));
+        let bounds = self.reading(move |reader| reader.try_bounds(&topic, queue_id.cast_signed()));
         let QueueBounds { min_offset, max_offset } = bounds.await?;
         Ok(offset_answer(if request.code == GET_MAX_OFFSET { max_offset } else { min_offset }))
     }

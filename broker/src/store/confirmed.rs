@@ -65,8 +65,17 @@ impl Reader {
         self.0.derived.queues.read().bounds(topic, queue_id)
     }
 
-    /// First and next offset of a queue, as consumers see it.
+    /// Like [`Self::try_bounds`], but an unreadable queue looks empty. So no consumer's offset may be set from this.
     pub(crate) fn bounds(&self, topic: &str, queue_id: i32) -> QueueBounds {
+        self.try_bounds(topic, queue_id).unwrap_or_else(|error| {
+            tracing::warn!(%error, topic, queue_id, "a queue's messages are held back");
+            let stored = self.stored_bounds(topic, queue_id);
+            QueueBounds { max_offset: stored.min_offset, ..stored }
+        })
+    }
+
+    /// First and next offset of a queue, as consumers see it.
+    pub(crate) fn try_bounds(&self, topic: &str, queue_id: i32) -> Result<QueueBounds, StoreError> {
         let derived = &self.0.derived;
         // The confirm offset is read last. It may fall from `u64::MAX` to the end of the log, but not below.
         let (bounds, log_end) = {
@@ -75,10 +84,10 @@ impl Reader {
         };
         let confirmed = self.confirm_offset();
         if log_end <= confirmed {
-            return bounds;
+            return Ok(bounds);
         }
         let next = derived.first_beyond(topic, queue_id, bounds, confirmed);
-        QueueBounds { max_offset: next.unwrap_or(bounds.min_offset), ..bounds }
+        Ok(QueueBounds { max_offset: next.context("read a queue")?, ..bounds })
     }
 
     /// The confirm offset. `u64::MAX` means that all that is stored is confirmed.

@@ -91,6 +91,16 @@ async fn an_unreadable_message_is_passed_over_and_told() {
     assert_eq!(read(0, ALL).records, all.records);
 }
 
+#[tokio::test]
+async fn an_unreadable_queue_gives_no_offset_for_a_time() {
+    let (disk, store) = filled(OPTIONS, 60).await;
+    store.checkpoint().unwrap();
+    store.reader().confirm(|confirmed| confirmed.offset = 1);
+    disk.make_unreadable("consumequeue/Topic0/0", 0, 0..u64::MAX);
+    let error = store.reader().offset_at("Topic0", 0, i64::MAX, Boundary::Lower).unwrap_err();
+    assert_contains(&error, &["read a queue"]);
+}
+
 /// A wall clock that a test turns.
 static WALL_MS: AtomicI64 = AtomicI64::new(0);
 
