@@ -18,11 +18,8 @@ async fn members_that_have_all_moved_find_each_other_by_their_settings() {
     let [first, second] = [1, 2].map(|id| cluster.common.peers[&id].clone());
     let (listener, third) = new_port();
     cluster.common.peers = BTreeMap::from([(1, second), (2, first), (3, third)]);
-    let mut nodes =
-        vec![cluster.start_in(cluster.config(3), &cluster.path(3), listener).await.unwrap()];
-    for id in [1, 2] {
-        nodes.push(cluster.start(id).await);
-    }
+    cluster.listeners.insert(3, listener);
+    let nodes = [cluster.start(3).await, cluster.start(1).await, cluster.start(2).await];
     propose(&nodes, "after").await;
     for node in &nodes {
         let address = node.replica.status().moved_to.expect("it has moved");
