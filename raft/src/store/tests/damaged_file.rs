@@ -47,13 +47,11 @@ async fn closed(file: &'static str, entries: u64, entry_bytes: usize) -> Acknowl
     store.log.save_vote(&last).await.expect("saved");
     store.close().await.expect("closed");
     drop(store);
-    let log = fs::read(dir.path().join(WAL)).expect("read");
+    let read = |file: &str| fs::read(dir.path().join(file)).expect("read");
+    let log = read(WAL);
     // Opening empties the log into sled. Before it, the tasks of the store must end.
     until("it opens again", || async { SledDisk::open(dir.path(), CACHE_BYTES).map(drop) }).await;
-    let data = match file {
-        WAL => log,
-        file => fs::read(dir.path().join(file)).expect("read"),
-    };
+    let data = if file == WAL { log } else { read(file) };
     Acknowledged { dir, file, data, vote: last, entries }
 }
 
