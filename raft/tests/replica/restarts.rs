@@ -1,6 +1,7 @@
 //! Replicas that start again. `tests/cluster` has the bootstrap and wiped disks.
 
 use signpost_raft::config::Config;
+use signpost_testkit::assert_contains;
 use signpost_testkit::certificates::TestAuthority;
 use signpost_tls::{PortSecurity, TlsKeys, replica_name};
 
@@ -13,8 +14,7 @@ async fn a_directory_serves_its_replica_again_and_no_other() {
     let mut config = Config { node_id: 2, ..cluster.config(1) };
     config.peers.insert(2, "127.0.0.1:1".into());
     let other = cluster.start_in(config, &cluster.path(1), new_port().0).await;
-    let Err(error) = other else { panic!("it started") };
-    assert!(error.to_string().contains("replica 1's"), "{error}");
+    assert_contains(&other.err().expect("it is refused"), &["replica 1's"]);
 
     let again = cluster.start(1).await;
     // The data comes from its own disk, before any election.
@@ -31,8 +31,7 @@ async fn a_member_that_was_added_starts_again_without_being_listed() {
     let unlisted = cluster.config(4);
     let path = cluster.path(4);
     let refused = cluster.start_in(unlisted.clone(), &path, new_port().0).await;
-    let Err(error) = refused else { panic!("it started") };
-    assert!(error.to_string().contains("4=host:port"), "{error}");
+    assert_contains(&refused.err().expect("it is refused"), &["4=host:port"]);
 
     let joining = Config { join: true, ..unlisted.clone() };
     let new = cluster.start_in(joining, &path, listener).await.unwrap();
