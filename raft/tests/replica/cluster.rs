@@ -92,8 +92,7 @@ impl Node {
 
     pub(crate) async fn until(&self, what: &str, condition: impl FnMut(&Status) -> bool) -> Status {
         let mut watch = self.replica.watch();
-        let reached = timeout(DEADLINE, watch.wait_for(condition)).await;
-        match reached {
+        match timeout(DEADLINE, watch.wait_for(condition)).await {
             Ok(status) => status.expect("the replica stopped").clone(),
             Err(_) => panic!("not in time: {what}; its status is {:?}", self.replica.status()),
         }
@@ -271,8 +270,7 @@ impl Cluster {
             let (network, listener) = secured(network, listener, security);
             Replica::open(config, disk, network, listener, machine).await
         });
-        let opened = opening.await.expect("no panic");
-        match opened {
+        match opening.await.expect("no panic") {
             Ok(replica) => Ok(Node { replica, published, held, runtime: Some(runtime) }),
             Err(error) => {
                 runtime.shutdown_background();
