@@ -1,5 +1,6 @@
 //! `/v1/routes`: routes, answered at once or when they change.
 
+use std::slice;
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
@@ -43,9 +44,7 @@ impl ApiState {
     ) -> HttpResult {
         names::registered("topic", &topic)?;
         let query = Query::parse(query, &["consistency", "min_index", "index", "wait"])?;
-        let topics = [topic];
-        let (answers, headers) = self.routes(deadline, &query, &topics).await?;
-        let [topic] = topics;
+        let (answers, headers) = self.routes(deadline, &query, slice::from_ref(&topic)).await?;
         if let Some(Some(json)) = answers.routes.into_iter().next() {
             return Ok(headers.encoded_json(json));
         }
