@@ -169,6 +169,7 @@ impl Visitor<'_> for AppendTo<'_> {
 
 #[cfg(test)]
 mod tests {
+    use itertools::Itertools as _;
     use signpost_raft::codec::{decode, encode};
 
     use super::*;
@@ -177,14 +178,10 @@ mod tests {
 
     /// Every sequence of up to four of these names. Each entry has other queues.
     fn sequences() -> impl Iterator<Item = Vec<(&'static str, QueueConfig)>> {
-        let entry = |number: usize, place: u32| {
-            let queues = QueueConfig { read_queues: place, ..crate::fake_log::queues() };
-            (NAMES[number / NAMES.len().pow(place) % NAMES.len()], queues)
-        };
-        (0..=4).flat_map(move |length| {
-            let sequence = move |number| (0..length).map(|place| entry(number, place)).collect();
-            (0..NAMES.len().pow(length)).map(sequence)
-        })
+        let queues = |read_queues| QueueConfig { read_queues, ..crate::fake_log::queues() };
+        (0..=4)
+            .flat_map(|length| std::iter::repeat_n(NAMES, length).multi_cartesian_product())
+            .map(move |names| names.into_iter().zip((0..).map(queues)).collect())
     }
 
     #[test]
