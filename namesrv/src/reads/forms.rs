@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use signpost_remoting::body::json;
 
-use crate::routes::{BrokerData, QueueData, RouteView, WRITE};
+use crate::routes::{BrokerData, RouteView, WRITE};
 
 /// The brokers of a group look each other up through topics with this prefix. These routes show no acting master.
 const SYNC_MEMBER_PREFIX: &str = "rmq_sys_SYNC_BROKER_MEMBER_";
@@ -48,12 +48,11 @@ pub(crate) fn show_acting_masters(topic: &str, route: &mut RouteView) {
     let RouteView { broker_datas, queue_datas, .. } = route;
     let may_act = |broker: &&mut BrokerData| broker.enable_acting_master == Some(true);
     for broker in broker_datas.iter_mut().filter(may_act) {
-        let is_closed = |queue: &&QueueData| queue.perm & WRITE == 0;
         let queue = queue_datas.iter().find(|queue| queue.broker_name == broker.broker_name);
-        if queue.filter(is_closed).is_none() || broker.broker_addrs.contains_key(&0) {
-            continue;
-        }
-        if let Some((_smallest, address)) = broker.broker_addrs.pop_first() {
+        if queue.is_some_and(|queue| queue.perm & WRITE == 0)
+            && !broker.broker_addrs.contains_key(&0)
+            && let Some((_smallest, address)) = broker.broker_addrs.pop_first()
+        {
             broker.broker_addrs.insert(0, address);
         }
     }

@@ -52,7 +52,7 @@ pub(crate) use self::changes::{Changes, RegistrationChange};
 pub(crate) use self::events::{Action, span};
 pub(crate) use self::history::Event;
 pub use self::kv::{KV_NAME_BYTES_MAX, KV_VALUE_BYTES_MAX};
-pub(crate) use self::route::{BrokerData, QueueData};
+pub(crate) use self::route::BrokerData;
 pub(crate) use self::row::{BrokerRow, Drain, Name, Registration, Slot};
 pub(crate) use self::tables::KnownBrokers;
 pub use self::tables::RouteTables;
