@@ -77,9 +77,7 @@ async fn topics_of_all_of_a_cluster_and_of_the_system() {
 async fn topics_by_their_unit_bits() {
     let replica = Replica::start().await;
     let with = |sys_flag: u32| QueueConfig { sys_flag, ..queues() };
-    let topics_by_flag = ["none", "unit", "subscribed", "both"];
-    let listed =
-        topics_by_flag.iter().zip(0..).map(|(topic, flag)| ((*topic).to_owned(), with(flag)));
+    let listed = ["none", "unit", "subscribed", "both"].into_iter().zip((0..).map(with));
     replica.register(Register { topics: listed.collect(), ..registration("a", 1, &[]) });
     assert_eq!(topics(&replica, 311).await, ["both", "unit"]);
     assert_eq!(topics(&replica, 312).await, ["both", "subscribed"]);
