@@ -2,9 +2,8 @@
 
 use std::sync::Arc;
 
-use axum::body::Body;
+use axum::body::{Body, to_bytes};
 use axum::http::{HeaderMap, Request, header};
-use http_body_util::BodyExt;
 use serde_json::{Value, json};
 use signpost_client::types::{Problem, headers};
 use signpost_namesrv::config::NodeConfig;
@@ -198,7 +197,7 @@ impl Ask<'_> {
         let request = Request::from_parts(head.clone(), self.body);
         let response = self.api.router.call(request).await;
         let (parts, body) = response.into_parts();
-        let bytes = body.collect().await.expect("a body in memory").to_bytes();
+        let bytes = to_bytes(body, usize::MAX).await.expect("a body in memory");
         let text = match &*bytes {
             backup if backup.starts_with(b"SIGNPOST BACKUP") => String::new(),
             text => String::from_utf8(text.to_vec()).expect("UTF-8"),

@@ -109,8 +109,7 @@ async fn connections_beyond_the_bound_wait_for_a_place() {
     is_answered(&mut first).await;
     is_answered(&mut second).await;
     let mut third = served.sent(GET).await;
-    let mut byte = [0];
-    let early = timeout(Duration::from_millis(300), third.read(&mut byte)).await;
+    let early = timeout(Duration::from_millis(300), third.read_u8()).await;
     assert!(early.is_err(), "answered although two are served already");
     drop(first);
     is_answered(&mut third).await;

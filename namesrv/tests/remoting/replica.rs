@@ -4,10 +4,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::body::Body;
+use axum::body::{Body, to_bytes};
 use axum::http::Request;
 use futures_util::{SinkExt, StreamExt};
-use http_body_util::BodyExt;
 use serde_json::Value;
 use signpost_namesrv::config::NodeConfig;
 use signpost_namesrv::fake_log::{FakeLog, master, registration, stock_master};
@@ -102,7 +101,7 @@ impl Replica {
         let request = Request::get(uri).body(Body::empty()).expect("a well-formed request");
         let response = router.call(request).await;
         let status = response.status().as_u16();
-        let body = response.into_body().collect().await.expect("in memory").to_bytes();
+        let body = to_bytes(response.into_body(), usize::MAX).await.expect("in memory");
         (status, String::from_utf8(body.to_vec()).expect("text"))
     }
 }
