@@ -147,8 +147,7 @@ fn check_early(
     assert_eq!(early.index(), index, "{at}");
     let all = early.with_topics(TOPICS);
     for topic in TOPICS {
-        let one = early.with_topics([topic]);
-        for tables in [&one, &all] {
+        for tables in [&early.with_topics([topic]), &all] {
             for with_order_conf in [false, true] {
                 let (early, later) =
                     [tables, after].map(|tables| tables.route(topic, with_order_conf)).into();

@@ -101,11 +101,9 @@ impl Model {
                 self.broker_modified.insert(name, index);
             }
         }
-        let none = BTreeMap::new();
-        let before = kv.get("ORDER_TOPIC_CONFIG").unwrap_or(&none);
-        let after = self.kv.get("ORDER_TOPIC_CONFIG").unwrap_or(&none);
+        let (before, after) = (kv.get("ORDER_TOPIC_CONFIG"), self.kv.get("ORDER_TOPIC_CONFIG"));
         for topic in self.topics.keys() {
-            if before.get(topic) != after.get(topic) {
+            if before.and_then(|rows| rows.get(topic)) != after.and_then(|rows| rows.get(topic)) {
                 self.order_modified.insert(topic.clone(), index);
             }
         }

@@ -90,8 +90,7 @@ impl Model {
                 self.ok(&r.key, false, true)
             }
             live => {
-                if live.is_none() && is_same_process {
-                    let highest = highest.unwrap();
+                if let Some(highest) = highest.filter(|_| is_same_process) {
                     if claim.seq < highest.seq {
                         return Refused(Refusal::Stale { highest });
                     }
@@ -237,9 +236,8 @@ impl Model {
     fn fence(&mut self, key: &BrokerKey, claim: Claim, index: u64) {
         self.fences.insert(key.clone(), (claim, index));
         while self.fences.len() > crate::FENCES_MAX {
-            let oldest = self.fences.iter().min_by_key(|(key, (_, at))| (*at, (*key).clone()));
-            let oldest = oldest.unwrap().0.clone();
-            self.fences.remove(&oldest);
+            let oldest = self.fences.iter().map(|(key, (_, at))| (*at, key.clone())).min();
+            self.fences.remove(&oldest.unwrap().1);
         }
     }
 
