@@ -221,20 +221,16 @@ impl Generator {
     fn claim(&mut self, tables: &RouteTables, key: &BrokerKey) -> Option<Claim> {
         let known = tables.highest_claim(key).unwrap_or(Claim { incarnation: 1, seq: 0 });
         let (incarnation, seq) = (known.incarnation, known.seq);
-        let claim = match self.random.below(12) {
+        let (incarnation, seq) = match self.random.below(12) {
             0..2 => return None,
-            2..4 if tables.registration(key).is_none() => {
-                Claim { incarnation: incarnation + 1, seq: 1 }
-            }
-            2..6 => Claim { incarnation, seq: seq + 1 },
-            9.. => Claim { incarnation: incarnation + 1, seq: 1 },
-            6 => Claim { incarnation, seq },
-            7 => Claim { incarnation, seq: seq.saturating_sub(1) },
-            _ => {
-                Claim { incarnation: self.random.below(incarnation + 1), seq: self.random.below(9) }
-            }
+            2..4 if tables.registration(key).is_none() => (incarnation + 1, 1),
+            2..6 => (incarnation, seq + 1),
+            9.. => (incarnation + 1, 1),
+            6 => (incarnation, seq),
+            7 => (incarnation, seq.saturating_sub(1)),
+            _ => (self.random.below(incarnation + 1), self.random.below(9)),
         };
-        Some(claim)
+        Some(Claim { incarnation, seq })
     }
 
     fn epoch(&mut self, tables: &RouteTables, key: &BrokerKey) -> u64 {
