@@ -114,9 +114,8 @@ async fn replaced_messages_are_noticed_in_a_queue_whose_messages_have_all_expire
     let mut consumer = consumer_at(&address).await;
     timeout(PATIENCE, is_waiting.cancelled()).await.unwrap();
     consumer.commit().await.unwrap();
-    assert!(
-        stored.try_iter().any(|one| one == Some((request::UPDATE_CONSUMER_OFFSET, "0".into())))
-    );
+    let rewind = (request::UPDATE_CONSUMER_OFFSET, "0".to_owned());
+    assert!(stored.try_iter().flatten().any(|one| one == rewind));
 }
 
 /// The commit's check reads the last message again, and that pull is told that the offset was reset to 7.

@@ -101,10 +101,8 @@ mod tests {
         now.anonymous_reads = false;
         now.problems.push("no secrets key".to_owned());
         let shown = status(&now);
-        assert!(
-            shown.contains("may not read") && shown.ends_with("problem: no secrets key\n"),
-            "{shown}"
-        );
+        assert!(shown.contains("may not read"), "{shown}");
+        assert!(shown.ends_with("problem: no secrets key\n"), "{shown}");
     }
 
     #[test]

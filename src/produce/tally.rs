@@ -195,10 +195,8 @@ mod tests {
     fn the_report_counts_every_send_once() {
         let report = report(9, &[sent(1), sent(3), failed(), failed(), unknown()]);
         let shown = report.to_string();
-        assert!(
-            shown.starts_with("t: 2 sent, 2 failed, 1 of unknown outcome, 4 not tried in 2"),
-            "{shown}"
-        );
+        let counts = "t: 2 sent, 2 failed, 1 of unknown outcome, 4 not tried in 2";
+        assert!(shown.starts_with(counts), "{shown}");
         let parts = ["(1 sent/s, 1 retried)", "p50 2.0", "2 x not sent"];
         signpost_testkit::assert_contains(&shown, &parts);
         let json = serde_json::to_value(&report).expect("JSON");
