@@ -248,9 +248,9 @@ fn metrics_of(service: &Service) -> Result<String, Refused> {
     let lag = Family::<Labels<2>, Gauge>::default();
     for (topic, consumer_group, queues) in service.offsets.matching(|_, _| true) {
         let behind = queues.iter().map(|(queue_id, offset)| {
-            (service.reader.bounds(&topic, *queue_id).max_offset - offset).max(0)
+            Some((service.reader.bounds(&topic, *queue_id).ok()?.max_offset - offset).max(0))
         });
-        let behind = behind.sum();
+        let Some(behind) = behind.sum::<Option<i64>>() else { continue };
         lag.get_or_create(&[("topic", topic), ("consumer_group", consumer_group)]).set(behind);
     }
     let members = Family::<Labels<1>, Gauge>::default();

@@ -244,7 +244,7 @@ impl Service {
         }
         let from = *next;
         let read = move |reader: &Reader| {
-            let bounds = reader.bounds(SCHEDULE_TOPIC, queue_of(level));
+            let bounds = reader.bounds(SCHEDULE_TOPIC, queue_of(level))?;
             let from = from.max(bounds.min_offset);
             let read = || reader.read(SCHEDULE_TOPIC, queue_of(level), from, BATCH, &|_| true);
             (from < bounds.max_offset).then(read).transpose()

@@ -137,7 +137,7 @@ impl Service {
         for queue_id in 0..topic.read_queue_nums.cast_signed() {
             let consumer_offset = offsets.get(&queue_id).copied().unwrap_or_default();
             let last = self.reader.store_time(name, queue_id, consumer_offset - 1);
-            let bounds = self.reader.try_bounds(name, queue_id).map_err(Refused::not_read)?;
+            let bounds = self.reader.bounds(name, queue_id).map_err(Refused::not_read)?;
             let progress = Progress {
                 broker_offset: bounds.max_offset,
                 consumer_offset,
@@ -200,7 +200,7 @@ impl Service {
     fn reset_to(&self, header: &ResetOffsetHeader, queue_id: i32) -> Result<i64, Refused> {
         let ResetOffsetHeader { group, topic, timestamp_ms, is_force, .. } = header;
         let QueueBounds { min_offset, max_offset } =
-            self.reader.try_bounds(topic, queue_id).map_err(Refused::not_read)?;
+            self.reader.bounds(topic, queue_id).map_err(Refused::not_read)?;
         let named = header.offset.filter(|offset| *offset >= 0 && header.queue_id >= Some(0));
         if let Some(offset) = named {
             if !(min_offset..=max_offset).contains(&offset) {

@@ -153,7 +153,8 @@ impl Service {
             let mut confirmations = self.reader.confirmations();
             // The consumer may have given this pull up, so only its next pull is told of a reset.
             if self.is_reset_pending(pull) && !self.is_slave() {
-                let bounds = self.reader.bounds(&pull.topic, pull.queue_id);
+                let bounds =
+                    self.reader.bounds(&pull.topic, pull.queue_id).map_err(Refused::not_read)?;
                 pull.next_server = MASTER_ID;
                 return Ok(Batch::empty(bounds, pull.from, Status::NoneYet));
             }
@@ -185,11 +186,12 @@ impl Service {
     /// The answer that tells the consumer of a reset. A slave gives none, because it would repeat it after each copy of
     /// the master's offsets.
     fn take_reset(&self, pull: &mut Pull) -> Option<Batch> {
-        let offsets = (!self.is_slave()).then_some(&self.offsets)?;
+        let offsets = (self.is_reset_pending(pull) && !self.is_slave()).then_some(&self.offsets)?;
+        // If the queue cannot be read, the reset stays pending, and the pull's own read reports the error.
+        let bounds = self.reader.bounds(&pull.topic, pull.queue_id).ok()?;
         let to = offsets.take_reset(&pull.group, &pull.topic, pull.queue_id)?;
         // A reset pauses a 4.9 consumer for up to half a minute. So it is not told if its pull shows that nothing changes.
         pull.is_reset = to != pull.from || !pull.has_finished;
-        let bounds = self.reader.bounds(&pull.topic, pull.queue_id);
         pull.is_reset.then(|| Batch::empty(bounds, to, Status::TooSmall))
     }
 

@@ -43,7 +43,7 @@ impl Service {
     }
 
     fn is_young(&self, topic: &str, queue_id: i32) -> Result<bool, Refused> {
-        let bounds = self.reader.try_bounds(topic, queue_id).map_err(Refused::not_read)?;
+        let bounds = self.reader.bounds(topic, queue_id).map_err(Refused::not_read)?;
         if bounds.min_offset != 0 || bounds.max_offset == 0 {
             return Ok(bounds.min_offset == 0);
         }
@@ -91,7 +91,7 @@ impl Service {
     /// GET_MAX_OFFSET (30), which is the next to be written, and GET_MIN_OFFSET (31). Both are 0 in an unknown topic.
     pub(super) async fn queue_bound(self: Arc<Self>, request: RemotingCommand) -> Answer {
         let QueueHeader { topic, queue_id } = QueueHeader::from_ext(&request.ext)?;
-        let bounds = self.reading(move |reader| reader.try_bounds(&topic, queue_id.cast_signed()));
+        let bounds = self.reading(move |reader| reader.bounds(&topic, queue_id.cast_signed()));
         let QueueBounds { min_offset, max_offset } = bounds.await?;
         Ok(offset_answer(if request.code == GET_MAX_OFFSET { max_offset } else { min_offset }))
     }
@@ -101,7 +101,7 @@ impl Service {
         let QueueHeader { topic, queue_id } = QueueHeader::from_ext(&request.ext)?;
         let queue_id = queue_id.cast_signed();
         let time = self.reading(move |reader| {
-            reader.store_time(&topic, queue_id, reader.bounds(&topic, queue_id).min_offset)
+            reader.store_time(&topic, queue_id, reader.stored_bounds(&topic, queue_id).min_offset)
         });
         let timestamp_ms = time.await?.unwrap_or(-1);
         Ok(done().with_ext(StoreTimeResponseHeader { timestamp_ms }.to_ext()))

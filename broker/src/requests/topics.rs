@@ -67,8 +67,7 @@ impl Service {
         let table = self.blocking(move |service| {
             let mut table = BTreeMap::new();
             for queue_id in 0..queues {
-                let bounds =
-                    service.reader.try_bounds(&name, queue_id).map_err(Refused::not_read)?;
+                let bounds = service.reader.bounds(&name, queue_id).map_err(Refused::not_read)?;
                 let last = service.reader.store_time(&name, queue_id, bounds.max_offset - 1);
                 let offsets = QueueOffsets {
                     last_update_timestamp: last.map_err(Refused::not_read)?.unwrap_or_default(),

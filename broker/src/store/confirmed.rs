@@ -65,17 +65,13 @@ impl Reader {
         self.0.derived.queues.read().bounds(topic, queue_id)
     }
 
-    /// Like [`Self::try_bounds`], but an unreadable queue looks empty. So no consumer's offset may be set from this.
-    pub(crate) fn bounds(&self, topic: &str, queue_id: i32) -> QueueBounds {
-        self.try_bounds(topic, queue_id).unwrap_or_else(|error| {
-            tracing::warn!(%error, topic, queue_id, "a queue's messages are held back");
-            let stored = self.stored_bounds(topic, queue_id);
-            QueueBounds { max_offset: stored.min_offset, ..stored }
-        })
+    /// First and next offset of a queue, as consumers see it.
+    pub(crate) fn bounds(&self, topic: &str, queue_id: i32) -> Result<QueueBounds, StoreError> {
+        // The first attempt fails if a file of the queue is removed meanwhile.
+        self.bounds_once(topic, queue_id).or_else(|_| self.bounds_once(topic, queue_id))
     }
 
-    /// First and next offset of a queue, as consumers see it.
-    pub(crate) fn try_bounds(&self, topic: &str, queue_id: i32) -> Result<QueueBounds, StoreError> {
+    fn bounds_once(&self, topic: &str, queue_id: i32) -> Result<QueueBounds, StoreError> {
         let derived = &self.0.derived;
         // The confirm offset is read last. It may fall from `u64::MAX` to the end of the log, but not below.
         let (bounds, log_end) = {

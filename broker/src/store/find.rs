@@ -108,7 +108,7 @@ impl Reader {
         timestamp_ms: i64,
         boundary: Boundary,
     ) -> Result<i64, StoreError> {
-        let QueueBounds { min_offset, max_offset } = self.try_bounds(topic, queue_id)?;
+        let QueueBounds { min_offset, max_offset } = self.bounds(topic, queue_id)?;
         // The upper boundary is the message before the first one that was stored later.
         let is_upper = boundary == Boundary::Upper;
         let limit_ms = timestamp_ms.saturating_add(is_upper.into());

@@ -153,9 +153,9 @@ impl Reader {
     ) -> Result<Batch, StoreError> {
         let mut left = READ_AGAIN;
         loop {
-            let bounds = self.bounds(topic, queue_id);
+            let bounds = self.bounds(topic, queue_id)?;
             let outcome = self.read_once(topic, queue_id, from, limits, filter, bounds);
-            let now = self.bounds(topic, queue_id);
+            let now = self.bounds(topic, queue_id)?;
             // Removed meanwhile, as old or with its topic: now the bounds say so.
             let has_gone = now.min_offset > from || now.max_offset < bounds.max_offset;
             match outcome {

@@ -67,7 +67,7 @@ fn judge(disk: &SimDisk, told: &Told) -> Result<Store, TestCaseError> {
     prop_assert_eq!(all.iter().find(|message| !is_whole(message)), None, "torn");
     let reader = store.reader();
     for ((topic, queue_id), end) in &told.ends {
-        let next = reader.bounds(topic, *queue_id).max_offset;
+        let next = reader.bounds(topic, *queue_id).unwrap().max_offset;
         prop_assert!(next >= *end, "queue {queue_id} of {topic} went to {end}, now to {next}");
     }
     // What the log alone gives.

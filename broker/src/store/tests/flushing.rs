@@ -55,7 +55,7 @@ async fn a_deletion_survives_a_power_cut_at_once() {
     let disk = disk.copy();
     disk.power_cut(|| false);
     let (store, _) = open(&disk, NEVER);
-    assert_eq!(store.reader().bounds("Topic0", 0).max_offset, 0);
+    assert_eq!(store.reader().bounds("Topic0", 0).unwrap().max_offset, 0);
 }
 
 #[tokio::test]

@@ -25,7 +25,7 @@ async fn old_segments_go_with_their_queue_and_index_files() {
         for topic in ["Topic0", "Topic1"] {
             for queue_id in 0..3 {
                 let QueueBounds { min_offset: min, max_offset: max } =
-                    reader.bounds(topic, queue_id);
+                    reader.bounds(topic, queue_id).unwrap();
                 assert!(max >= 33 && min > 20, "{min}..{max}");
                 let read = |from| reader.read(topic, queue_id, from, ALL, &|_| true).unwrap();
                 let (below, batch) = (read(min - 1), read(min));
@@ -70,7 +70,7 @@ async fn a_queue_whose_messages_have_all_gone_goes_on_where_it_was() {
     send(&store, only_the_other_topic.clone()).await;
     clean_later(&store);
     let check = |store: &Store| {
-        let bounds = store.reader().bounds("Topic0", 0);
+        let bounds = store.reader().bounds("Topic0", 0).unwrap();
         assert_eq!((bounds.min_offset, bounds.max_offset), (5, 5));
         let none = read_queue(&store.reader(), 5, ALL);
         assert_eq!(none.status, Status::NoneYet);

@@ -46,7 +46,7 @@ async fn what_was_stored_is_read_across_segments_and_after_a_restart() {
 async fn a_read_keeps_to_its_limits_and_says_where_to_go_on() {
     let (_disk, store) = filled(OPTIONS, 60).await;
     let reader = store.reader();
-    let max = reader.bounds("Topic0", 0).max_offset;
+    let max = reader.bounds("Topic0", 0).unwrap().max_offset;
     assert_eq!(max, 10);
 
     let read = |from, limits| {
@@ -92,13 +92,14 @@ async fn an_unreadable_message_is_passed_over_and_told() {
 }
 
 #[tokio::test]
-async fn an_unreadable_queue_gives_no_offset_for_a_time() {
+async fn an_unreadable_queue_does_not_look_empty() {
     let (disk, store) = filled(OPTIONS, 60).await;
     store.checkpoint().unwrap();
     store.reader().confirm(|confirmed| confirmed.offset = 1);
     disk.make_unreadable("consumequeue/Topic0/0", 0, 0..u64::MAX);
     let error = store.reader().offset_at("Topic0", 0, i64::MAX, Boundary::Lower).unwrap_err();
     assert_contains(&error, &["read a queue"]);
+    assert!(store.reader().read("Topic0", 0, 1_000, ALL, &|_| true).is_err());
 }
 
 /// A wall clock that a test turns.
@@ -144,15 +145,15 @@ async fn a_deleted_topic_stays_deleted_and_begins_anew() {
 
     assert_eq!(reader.message_at(physical_offset).unwrap(), None);
     assert!(reader.by_key("Topic0", "6", 8, 0, i64::MAX).unwrap().is_empty());
-    assert_eq!(reader.bounds("Topic1", 0).max_offset, 10, "the other topic stays");
-    assert_eq!(reader.bounds("Topic0", 0).max_offset, 0);
+    assert_eq!(reader.bounds("Topic1", 0).unwrap().max_offset, 10, "the other topic stays");
+    assert_eq!(reader.bounds("Topic0", 0).unwrap().max_offset, 0);
     send(&store, 60..66).await;
-    assert_eq!(reader.bounds("Topic0", 0).max_offset, 1);
+    assert_eq!(reader.bounds("Topic0", 0).unwrap().max_offset, 1);
     store.close();
 
     let (store, _) = Store::open(directory.path(), OPTIONS).unwrap();
     let reader = store.reader();
-    assert_eq!(reader.bounds("Topic0", 0).max_offset, 1);
+    assert_eq!(reader.bounds("Topic0", 0).unwrap().max_offset, 1);
     let batch = read_queue(&reader, 0, ALL);
     assert_eq!(decoded(&batch.records)[0].flag, 60);
     assert_eq!(reader.message_at(physical_offset).unwrap(), None);
