@@ -221,9 +221,9 @@ fn repeats() -> Result<(), String> {
 
 /// Runs a seed again, and compares all that its clients saw, with its times.
 fn repeat(&Report { seed, ref fingerprint, .. }: &Report) -> Result<(), String> {
-    assert!(!fingerprint.is_empty(), "seed {seed} has crashed, so there is nothing to compare");
     let same = each_in_its_process(seed..seed + 1, &[], |_| true)[0].fingerprint == *fingerprint;
-    if same { Ok(()) } else { Err(format!("seed {seed} took another course the second time")) }
+    let error = format!("seed {seed} has crashed, or took another course the second time");
+    if same && !fingerprint.is_empty() { Ok(()) } else { Err(error) }
 }
 
 fn range() -> Range<u64> {
