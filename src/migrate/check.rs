@@ -67,7 +67,7 @@ pub(super) async fn run(
         let cluster = target.client()?;
         let mut warn = |found: Result<bool, CallError>, note: &str| match found {
             Ok(found) => report.notes.extend(found.then(|| note.to_owned())),
-            Err(error) => report.notes.push(format!("Not checked ({error}), but possible: {note}")),
+            Err(error) => report.notes.push(format!("Could not check this ({error}): {note}")),
         };
         let note = "Signpost is the controller of broker groups: do not stop it before they have another one.";
         warn(cluster.groups().await.map(|list| !list.value.groups.is_empty()), note);
