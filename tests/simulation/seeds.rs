@@ -133,7 +133,8 @@ fn main() -> ExitCode {
         return one(seed);
     }
     // These two are asked for by their names only.
-    let named = std::env::args().skip(1).find(|word| !word.starts_with('-'));
+    let mut words = std::env::args().skip(1).take_while(|word| word != "--skip");
+    let named = words.find(|word| !word.starts_with('-'));
     let tests: &[harness::Test] = match named.as_deref() {
         Some("repeats") => &[("repeats", repeats)],
         Some("planted") => &[("planted", planted)],
