@@ -7,7 +7,6 @@ use std::time::Duration;
 use futures_util::StreamExt as _;
 use openraft::ChangeMembers;
 use openraft::async_runtime::WatchReceiver as _;
-use openraft::errors::ChangeMembershipError::UncommittedLeaderLog;
 use openraft::errors::PreconditionFailed::LastMembershipLogIdMismatch;
 use openraft::errors::{ClientWriteError, RaftError};
 use openraft::raft::{ClientWriteResponse, Precondition};
@@ -328,40 +327,29 @@ impl RunningReplica {
         deadline: Instant,
     ) -> Result<Index, MemberError> {
         let begun = || MemberError::Unknown("the next leader may still finish it".into());
-        loop {
-            let unchanged = Precondition::LastMembershipLogId { last_membership_log_id: checked };
-            let changing = self.core.raft.change_membership_if(change.clone(), false, [unchanged]);
-            let error = match timeout_at(deadline, changing).await {
-                Ok(Ok(ClientWriteResponse { log_id, .. })) => return Ok(log_id.index()),
-                Ok(Err(RaftError::APIError(error))) => error,
-                Ok(Err(RaftError::Fatal(_))) => return Err(begun()),
-                Err(_) => return Err(MemberError::Unknown("no quorum took it in time".into())),
-            };
-            match error {
-                ClientWriteError::PreconditionFailed(LastMembershipLogIdMismatch {
-                    expected,
-                    ..
-                }) if expected == checked => {
-                    return refused(
-                        "the members have changed meanwhile: check them, and try again",
-                    );
-                }
-                // A change of the voters takes two entries, and the error may be that of the second one.
-                _ if !self.latest_membership().await.is_ok_and(|of| *of.0.log_id() == checked) => {
-                    return Err(begun());
-                }
-                // This replica was elected again, and has committed no entry of its new term yet.
-                ClientWriteError::ChangeMembershipError(UncommittedLeaderLog(_)) => {
-                    pause(deadline).await?;
-                }
-                ClientWriteError::ForwardToLeader(forward) => {
-                    return Err(MemberError::NotLeader { leader: forward.leader_id });
-                }
-                ClientWriteError::ChangeMembershipError(error) => {
-                    return refused(error.to_string());
-                }
-                error => return Err(MemberError::Unknown(error.to_string())),
+        let unchanged = Precondition::LastMembershipLogId { last_membership_log_id: checked };
+        let changing = self.core.raft.change_membership_if(change, false, [unchanged]);
+        let error = match timeout_at(deadline, changing).await {
+            Ok(Ok(ClientWriteResponse { log_id, .. })) => return Ok(log_id.index()),
+            Ok(Err(RaftError::APIError(error))) => error,
+            Ok(Err(RaftError::Fatal(_))) => return Err(begun()),
+            Err(_) => return Err(MemberError::Unknown("no quorum took it in time".into())),
+        };
+        match error {
+            ClientWriteError::PreconditionFailed(LastMembershipLogIdMismatch {
+                expected, ..
+            }) if expected == checked => {
+                refused("the members have changed meanwhile: check them, and try again")
             }
+            // A change of the voters takes two entries, and the error may be that of the second one.
+            _ if !self.latest_membership().await.is_ok_and(|of| *of.0.log_id() == checked) => {
+                Err(begun())
+            }
+            ClientWriteError::ForwardToLeader(forward) => {
+                Err(MemberError::NotLeader { leader: forward.leader_id })
+            }
+            ClientWriteError::ChangeMembershipError(error) => refused(error.to_string()),
+            error => Err(MemberError::Unknown(error.to_string())),
         }
     }
 }
