@@ -37,11 +37,8 @@ impl FromStr for Network {
     fn from_str(text: &str) -> Result<Self, String> {
         const EXPECTED: &str =
             "expected a network such as 10.0.0.0/8 or fd00::/8, or an IP address";
-        let (address, prefix) = match text.trim().split_once('/') {
-            Some((address, prefix)) => (address, Some(prefix)),
-            None => (text.trim(), None),
-        };
-        let first: IpAddr = address.parse().map_err(|_| EXPECTED.to_owned())?;
+        let (address, prefix) = text.trim().split_once('/').unzip();
+        let first: IpAddr = address.unwrap_or(text.trim()).parse().map_err(|_| EXPECTED)?;
         if first != first.to_canonical() {
             return Err(format!("write {first} as an IPv4 address: {}", first.to_canonical()));
         }

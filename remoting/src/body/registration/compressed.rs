@@ -64,10 +64,8 @@ pub(super) fn inflate(
     let readable = u64::try_from(max_bytes).unwrap_or(u64::MAX).saturating_add(1);
     let copied = io::copy(&mut ZlibDecoder::new(body).take(readable), to);
     let bytes = copied.map_err(|error| BodyError::Zlib(error.to_string()))?;
-    match usize::try_from(bytes) {
-        Ok(bytes) if bytes <= max_bytes => Ok(bytes),
-        _ => Err(BodyError::TooLarge { limit: max_bytes }),
-    }
+    let bytes = usize::try_from(bytes).ok().filter(|bytes| *bytes <= max_bytes);
+    bytes.ok_or(BodyError::TooLarge { limit: max_bytes })
 }
 
 /// The inflated bytes that have not been read yet.
