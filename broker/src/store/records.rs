@@ -246,10 +246,9 @@ mod tests {
         message.encode_into(&mut bytes).unwrap();
         let entry = Entry { physical_offset: 0, bytes: bytes.len() as u32, code: 0 };
         let wanted = Wanted { entry, queue_id: message.queue_id, queue_offset: 0 };
-        let good = bytes.clone().freeze();
-        assert!(is_wanted(&good, &wanted));
-        assert!(!is_wanted(&good, &Wanted { queue_offset: 1, ..wanted }));
-        assert!(!is_wanted(&good, &Wanted { queue_id: 9, ..wanted }));
+        assert!(is_wanted(&bytes, &wanted));
+        assert!(!is_wanted(&bytes, &Wanted { queue_offset: 1, ..wanted }));
+        assert!(!is_wanted(&bytes, &Wanted { queue_id: 9, ..wanted }));
         let body_at = BODY_LENGTH_AT + 4;
         bytes[body_at] ^= 1;
         assert!(!is_wanted(&bytes, &wanted));

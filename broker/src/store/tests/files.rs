@@ -91,9 +91,6 @@ async fn files_that_are_not_what_the_checkpoint_says_are_rebuilt() {
             store.close();
         }
     };
-    let overwrite = |disk: &SimDisk, start: u64, bytes: &[u8], position: u64| {
-        disk.open("index", start).unwrap().write_all_at(bytes, position).unwrap();
-    };
     wrong("no checkpoint", &|disk| disk.wipe("checkpoint"));
     wrong("a broken checkpoint", &|disk| disk.replace("checkpoint", b"something").unwrap());
     wrong("no index", &|disk| disk.wipe("index"));
@@ -103,11 +100,11 @@ async fn files_that_are_not_what_the_checkpoint_says_are_rebuilt() {
         disk.remove(&directory, start).unwrap();
     });
     wrong("an index file is blank", &|disk| {
-        overwrite(disk, disk.files("index")[0].1, &[0; 40], 0);
+        disk.open("index", disk.files("index")[0].1).unwrap().write_all_at(&[0; 40], 0).unwrap();
     });
     wrong("an index entry of the last file is another", &|disk| {
         let (_, last) = disk.files("index").pop().unwrap();
-        overwrite(disk, last, &[9; 20], 40 + 8 * 4 + 20);
+        disk.open("index", last).unwrap().write_all_at(&[9; 20], 40 + 8 * 4 + 20).unwrap();
     });
 }
 

@@ -21,7 +21,6 @@ async fn old_segments_go_with_their_queue_and_index_files() {
 
     let check = |store: &Store| {
         let reader = store.reader();
-        let start = reader.stats().log_start;
         for topic in ["Topic0", "Topic1"] {
             for queue_id in 0..3 {
                 let QueueBounds { min_offset: min, max_offset: max } =
@@ -35,7 +34,7 @@ async fn old_segments_go_with_their_queue_and_index_files() {
         }
         assert!(reader.by_key("Topic0", "0", 8, 0, i64::MAX).unwrap().is_empty());
         assert_eq!(reader.message_at(0).unwrap(), None);
-        assert!(start > 0);
+        assert!(reader.stats().log_start > 0);
     };
     check(&store);
     store.close();
@@ -72,8 +71,7 @@ async fn a_queue_whose_messages_have_all_gone_goes_on_where_it_was() {
     let check = |store: &Store| {
         let bounds = store.reader().bounds("Topic0", 0).unwrap();
         assert_eq!((bounds.min_offset, bounds.max_offset), (5, 5));
-        let none = read_queue(&store.reader(), 5, ALL);
-        assert_eq!(none.status, Status::NoneYet);
+        assert_eq!(read_queue(&store.reader(), 5, ALL).status, Status::NoneYet);
     };
     check(&store);
     // Twice, so that the record of its end would have gone itself. This time the disk is completely full.

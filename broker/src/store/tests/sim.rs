@@ -95,9 +95,7 @@ impl SimDisk {
             }
         }
         for (content, replacement) in state.small.values_mut() {
-            if let Some(new) = replacement.take()
-                && coin()
-            {
+            if let Some(new) = replacement.take().filter(|_| coin()) {
                 *content = new;
             }
         }
