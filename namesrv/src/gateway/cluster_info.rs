@@ -73,7 +73,6 @@ pub(super) fn addresses_of(row: &BrokerRow) -> Table<i64, String> {
 
 #[cfg(test)]
 mod tests {
-
     use super::*;
     use crate::fake_log::{Scene, put_kv, registration};
     use crate::routes::command::RouteCommand;

@@ -109,8 +109,8 @@ async fn over_tls_signatures_and_certificates_tell_who_calls_and_plain_text_does
     for mode in [AccessMode::Open, AccessMode::Enforced] {
         replica.set_mode(mode, true).await;
         let before = replica.state();
-        for key in [None, admin.clone()] {
-            let answer = replica.send(&replica.client.signing_with(key), put("plain")).await;
+        for caller in ["", "admin"] {
+            let answer = replica.ask(caller, put("plain")).await;
             assert_eq!(answer.code, response::NO_PERMISSION, "{mode}");
         }
         assert_eq!(replica.state(), before, "{mode}");

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::*;
-use crate::fake_log::{Rounds, master};
+use crate::fake_log::Rounds;
 use crate::routes::command::BrokerKey;
 use crate::service::PeerCallHandler;
 

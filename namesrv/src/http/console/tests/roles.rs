@@ -42,6 +42,7 @@ async fn each_page_and_action_needs_its_role_in_every_mode() {
         assert_eq!(stream.status() == 401, is_enforced && !anonymous_reads, "{mode}");
 
         let (_, csrf) = &scene.get(&reader, "/").await.hidden_fields()[0];
+        let (_, admins_csrf) = &scene.get(&admin, "/").await.hidden_fields()[0];
         for (action, fields) in actions() {
             let anonymous = scene.preview(&Browser::new(), action, fields).await;
             assert!(anonymous.header("location").starts_with(LOGIN), "{action:?}");
@@ -50,13 +51,10 @@ async fn each_page_and_action_needs_its_role_in_every_mode() {
                 assert_eq!(status, 200, "{mode} {action:?}");
                 continue;
             }
-            let (all, before) =
-                (scene.preview(&admin, action, fields).await.hidden_fields(), scene.state());
-            let own = all
-                .iter()
-                .map(|(name, value)| (&**name, if name == "csrf" { &**csrf } else { value }));
-            let refused = scene.post(&reader, action.path(), &own.collect::<Vec<_>>()).await;
-            refused.says(403, &["needs the role admin"]);
+            let (mut preview, before) =
+                (scene.preview(&admin, action, fields).await, scene.state());
+            preview.text = preview.text.replace(admins_csrf, csrf);
+            scene.confirm(&reader, action, &preview).await.says(403, &["needs the role admin"]);
             assert_eq!((status, scene.state()), (403, before), "{mode} {action:?}");
         }
     }
