@@ -49,9 +49,8 @@ pub(super) async fn events(request: ApiRequest) -> HttpResult {
 fn filter_of<'q>(query: &'q Query<'_>) -> Checked<Filter<'q>> {
     let name = |field| query.text(field).map(|name| names::registered(field, name).map(|()| name));
     let kind = query.text("kind");
-    if kind.is_some_and(|kind| !EVENT_KINDS.contains(&kind)) {
-        return Err(ServiceError::invalid("kind", format!("one of {}", EVENT_KINDS.join(", "))));
-    }
+    let is_known = kind.is_none_or(|kind| EVENT_KINDS.contains(&kind));
+    require(is_known, "kind", format_args!("one of {}", EVENT_KINDS.join(", ")))?;
     Ok(Filter { kind, topic: name("topic").transpose()?, broker: name("broker").transpose()? })
 }
 

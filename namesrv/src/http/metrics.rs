@@ -34,7 +34,7 @@ pub(super) struct Metrics {
     registry: Registry,
     routes: Vec<RouteMetrics>,
     requests: Family<RequestLabels, Counter>,
-    seconds: Family<RouteLabel, Histogram, fn() -> Histogram>,
+    seconds: Family<RouteLabel, Histogram>,
     in_flight: Gauge,
 }
 
@@ -52,7 +52,7 @@ impl Metrics {
         let mut registry = Registry::with_prefix("signpost");
         let requests = Family::<RequestLabels, Counter>::default();
         // From 50 µs for local reads to about 26 s for waiting reads.
-        let seconds: Family<RouteLabel, Histogram, fn() -> Histogram> =
+        let seconds: Family<RouteLabel, Histogram> =
             Family::new_with_constructor(|| Histogram::new(exponential_buckets(5e-5, 2.0, 20)));
         let in_flight = Gauge::default();
         registry.register("http_requests", "Requests answered", requests.clone());

@@ -188,8 +188,7 @@ pub fn router_with_storage(
         body::budget(service.config.limits.registration_bytes.saturating_mul(LARGE_BODIES));
     // A replica knows no leader when it starts.
     let leaderless = Mutex::new(Some(Instant::now()));
-    let api = ApiState { service, token, metrics, bodies, leaderless, for_anyone };
-    let api = Arc::new(api);
+    let api = Arc::new(ApiState { service, token, metrics, bodies, leaderless, for_anyone });
     let mut router = console::router();
     for Endpoint { path, handler, .. } in endpoints {
         router = router.route(path, handler);

@@ -163,7 +163,7 @@ impl<'q> Query<'q> {
 
 /// A whole number below 2^53. It consists of digits only, for `+1` and ` 1` are typing errors.
 pub(super) fn number(field: &str, text: &str) -> Checked<u64> {
-    let digits_only = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
+    let digits_only = text.bytes().all(|byte| byte.is_ascii_digit());
     match text.parse::<u64>() {
         Ok(number) if digits_only && number <= EXACT_MAX => Ok(number),
         _ => Err(ServiceError::invalid(field, format!("a whole number from 0 to {EXACT_MAX}"))),

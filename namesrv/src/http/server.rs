@@ -73,10 +73,7 @@ pub async fn serve<L: Listener<Addr = SocketAddr>>(
     loop {
         // Without this the set would grow for ever.
         while connections.try_join_next().is_some() {}
-        let accepted = async {
-            let slot = slots.next().await;
-            (slot, listener.accept().await)
-        };
+        let accepted = async { (slots.next().await, listener.accept().await) };
         let (slot, (io, peer)) = tokio::select! {
             biased;
             () = shutdown.cancelled() => break,

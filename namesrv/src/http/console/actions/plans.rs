@@ -74,9 +74,8 @@ pub(super) fn put_topic(fields: &Fields, tables: &RouteTables) -> Checked<Plan> 
     names::topic("topic", topic)?;
     system::refuse(tables, topic)?;
     // The API's own check refuses what is too large.
-    let number = |field| {
-        fields.number(field).map(|given| given.map(|it| u32::try_from(it).unwrap_or(u32::MAX)))
-    };
+    let capped = |number: u64| u32::try_from(number).unwrap_or(u32::MAX);
+    let number = |field| fields.number(field).map(|given| given.map(capped));
     let (read_queue_nums, write_queue_nums, perm) =
         (number("read")?, number("write")?, number("perm")?);
     let order = match fields.text("order") {
