@@ -131,7 +131,12 @@ impl Disk for SledDisk {
 
     fn sync(&self) -> DiskFuture<()> {
         let rows = Arc::clone(&self.rows);
-        let sync = move || rows.write_out()?.sync();
+        let sync = move || {
+            rows.write_out()?.sync()?;
+            // Linux reports a failed writeback only once. A rotation may have got it, and records it under this lock.
+            let _wal = rows.wal.lock();
+            rows.check()
+        };
         Box::pin(async { spawn_blocking(sync).await.map_err(io::Error::other)? })
     }
 
@@ -249,6 +254,13 @@ impl SledDiskRows {
         self.overlay.lock().flushing = None;
         Ok(())
     }
+}
+
+/// Makes the next reads of a file show what is durable. After a failed sync, Linux may keep pages that the disk lacks,
+/// and later syncs succeed without writing them. A restarted replica must not take those pages for stored data.
+fn sync_and_evict(file: &std::fs::File) -> io::Result<()> {
+    file.sync_data()?;
+    Ok(rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed)?)
 }
 
 /// The last change of each row, by table and key. `None` means that the row was removed.

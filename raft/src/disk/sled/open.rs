@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use parking_lot::{Condvar, Mutex};
 use rustix::fs::{FlockOperation, flock};
 
-use super::{ChangedRows, MarkFile, Sled, SledDisk, SledDiskRows, Wal};
+use super::{ChangedRows, MarkFile, Sled, SledDisk, SledDiskRows, Wal, sync_and_evict};
 use crate::planted;
 
 /// See [`SledOptions::flush_bytes`]. Small log entries take less space than this between two snapshots, so most of them
@@ -180,8 +180,8 @@ pub(super) fn panic_text(panic: &(dyn std::any::Any + Send)) -> String {
     format!("sled panicked: {}", text.unwrap_or("without a message").replace('\n', " "))
 }
 
-/// Removes what sled leaves behind when a full disk or the end of the process interrupts its opening. Returns `false`
-/// if somebody else still has the directory open after `wait`.
+/// Removes what sled leaves behind when a full disk or the end of the process interrupts its opening. It also drops the
+/// cached pages of sled's file. Returns `false` if somebody else still has the directory open after `wait`.
 ///
 /// sled writes a snapshot of its page table to `snap.N.generating`, syncs it, and renames it to `snap.N`. The next
 /// opening would take an unfinished one for the latest snapshot, and its missing end for damage. The settings in
@@ -207,6 +207,7 @@ fn clear_leftovers(dir: &Path, wait: Duration) -> io::Result<bool> {
             fs::remove_file(entry.path())?;
         }
     }
+    sync_and_evict(&data)?;
     // Closing would not do: a child that another thread is starting shares the file, and so the lock, for a moment.
     flock(&data, FlockOperation::Unlock)?;
     Ok(true)

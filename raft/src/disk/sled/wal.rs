@@ -78,7 +78,7 @@ impl Wal {
                 return Err(invalid_data(format!("{name} is too large: it has {bytes} bytes")));
             }
             // A killed process may not have synced its last record. Sled must hold no change that this log could lose.
-            file.sync_data()?;
+            super::sync_and_evict(file)?;
             found.extend(Generation::read(&std::fs::read(dir.join(name))?)?);
         }
         found.sort_by_key(|generation| generation.generation);
