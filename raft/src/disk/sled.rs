@@ -164,15 +164,14 @@ impl Disk for SledDisk {
 
     fn size_bytes(&self) -> u64 {
         // Nothing is decided by this number, so a failed read counts as zero.
-        let in_sled = self.rows.sled.database.size_on_disk().unwrap_or(0);
-        // A writer holds this lock while it waits for sled.
-        in_sled + run_blocking(|| self.rows.wal.lock().file_bytes())
+        self.rows.sled.database.size_on_disk().unwrap_or(0) + wal::file_bytes(&self.rows.dir)
     }
 }
 
 /// The tables of a [`SledDisk`], which it shares with the threads that sync and flush.
 #[derive(Debug)]
 struct SledDiskRows {
+    dir: std::path::PathBuf,
     sled: Sled,
     /// Code that needs both locks takes this one before `overlay`.
     wal: Mutex<Wal>,

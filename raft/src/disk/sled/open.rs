@@ -87,14 +87,14 @@ impl SledDiskRows {
     /// Opens sled, which locks the directory, and puts the log's rows into it.
     fn open(dir: &Path, cache_bytes: u64, options: SledOptions) -> sled::Result<SledDiskRows> {
         let sled = Sled::open(dir, cache_bytes, options.sled)?;
-        let (mut wal, changes) = Wal::open(dir, options.wal)?;
+        let (wal, changes) = Wal::open(dir, options.wal)?;
         // A later change of a row replaces an earlier one.
         let mut rows = ChangedRows::new();
         rows.extend(changes.into_iter().map(|(table, key, value)| ((table, key), value)));
         sled.change_durably(&rows)?;
         sync_directory(dir)?;
-        wal.clear()?;
         Ok(SledDiskRows {
+            dir: dir.to_owned(),
             sled,
             wal: Mutex::new(wal),
             overlay: Mutex::default(),

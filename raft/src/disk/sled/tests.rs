@@ -24,6 +24,7 @@ async fn what_was_synced_is_there_after_opening_again() {
     assert_eq!(disk.mark(), Some(b"mark".to_vec()));
     assert_eq!(disk.get(Table::Meta, b"a").expect("read"), Some(b"value".to_vec()));
     assert_eq!(disk.get(Table::Chunk, b"a").expect("read"), None);
+    let _stalled_writer = disk.rows.wal.lock();
     assert!(disk.size_bytes() > 0);
 }
 

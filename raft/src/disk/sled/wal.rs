@@ -59,8 +59,8 @@ pub(super) struct Wal {
 }
 
 impl Wal {
-    /// Opens both files, or makes them, and returns the changes that they hold, in order. Until [`Wal::clear`] nothing
-    /// may be appended. The directory is not synchronised.
+    /// Opens both files, or makes them, and returns the changes that they hold, in order. They must be durable
+    /// elsewhere before the first append, which empties the files. The directory is not synchronised.
     ///
     /// # Errors
     /// `InvalidData` when a generation has lost its end, or a record is not what was written;
@@ -101,15 +101,13 @@ impl Wal {
     }
 
     /// Empties both files, once what they hold is durable elsewhere.
-    pub(super) fn clear(&mut self) -> io::Result<()> {
+    fn clear(&self) -> io::Result<()> {
         // The older file is emptied first. If a crash left only that file, its replay would undo newer changes.
         for generation in [self.generation + 1, self.generation] {
             let file = &self.files[place_of(generation)];
             file.set_len(0)?;
             file.sync_all()?;
         }
-        self.lengths = [0; 2];
-        self.bytes = 0;
         Ok(())
     }
 
@@ -126,6 +124,10 @@ impl Wal {
     }
 
     fn write(&mut self) -> io::Result<()> {
+        // Opening must not do this: if the store then finds damage and refuses to start, the log has to stay as it is.
+        if self.lengths == [0; 2] {
+            self.clear()?;
+        }
         let record = &mut self.record;
         let length = u32::try_from(record.len() - HEADER_BYTES).map_err(io::Error::other)?;
         record[4..8].copy_from_slice(&length.to_le_bytes());
@@ -153,11 +155,6 @@ impl Wal {
         self.bytes
     }
 
-    /// Bytes of both files.
-    pub(super) fn file_bytes(&self) -> u64 {
-        self.lengths.iter().sum()
-    }
-
     /// The file that is written now.
     pub(super) fn file(&self) -> WalFile {
         let file = Arc::clone(&self.files[place_of(self.generation)]);
@@ -172,6 +169,11 @@ impl Wal {
         self.bytes = 0;
         Ok(())
     }
+}
+
+/// Bytes of both files. This does not need the [`Wal`], which stays locked while the disk stalls.
+pub(super) fn file_bytes(dir: &Path) -> u64 {
+    FILES.iter().flat_map(|name| dir.join(name).metadata()).map(|file| file.len()).sum()
 }
 
 /// Which of the two files holds a generation.

@@ -47,11 +47,9 @@ async fn closed(file: &'static str, entries: u64, entry_bytes: usize) -> Acknowl
     store.log.save_vote(&last).await.expect("saved");
     store.close().await.expect("closed");
     drop(store);
-    let read = |file: &str| fs::read(dir.path().join(file)).expect("read");
-    let log = read(WAL);
-    // Opening empties the log into sled. Before it, the tasks of the store must end.
+    // Opening copies the log into sled. Before it, the tasks of the store must end.
     until("it opens again", || async { SledDisk::open(dir.path(), CACHE_BYTES).map(drop) }).await;
-    let data = if file == WAL { log } else { read(file) };
+    let data = fs::read(dir.path().join(file)).expect("read");
     Acknowledged { dir, file, data, vote: last, entries }
 }
 
@@ -73,7 +71,11 @@ async fn found(acknowledged: &Acknowledged, data: &[u8], with_mark: bool) -> Res
     }
     fs::write(dir.path().join(acknowledged.file), data).expect("written");
     let disk = SledDisk::open(dir.path(), CACHE_BYTES).map_err(|error| error.to_string())?;
-    let store = toy::open(disk).await.map_err(|error| error.to_string())?;
+    let store = toy::open(disk).await.map_err(|error| {
+        let is_kept = fs::read(dir.path().join(WAL)).expect("read") == data;
+        assert!(acknowledged.file != WAL || is_kept, "a refused start has changed the log");
+        error.to_string()
+    })?;
     let vote = store.log.clone().read_vote().await.expect("in memory");
     let entries = toy::read_all(&store.log).await;
     let whole = vote == Some(acknowledged.vote)

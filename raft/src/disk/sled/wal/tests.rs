@@ -57,7 +57,6 @@ fn what_was_appended_is_found_in_order_over_generations() {
             (Table::Chunk, b"dddd".to_vec(), Some(Vec::new())),
         ]
     );
-    wal.clear().expect("cleared");
     append(&mut wal, &["e"]);
     assert_eq!(keys(&dir), ["e"]);
 }
