@@ -1,4 +1,5 @@
-//! A disk whose writes and syncs all fail after the first failure, so that the replica stops. Reads still work.
+//! A disk whose writes and syncs all fail after the first failure, so that the replica stops. A failed read counts too,
+//! but later reads are still tried.
 //!
 //! After a failed write or sync nobody knows what the disk holds. A later success would prove nothing, because Linux
 //! reports a failed writeback only once.
@@ -41,7 +42,7 @@ impl FailStopDisk {
     }
 }
 
-fn note(failure: &OnceLock<io::Error>, result: io::Result<()>) -> io::Result<()> {
+fn note<T>(failure: &OnceLock<io::Error>, result: io::Result<T>) -> io::Result<T> {
     if let Err(error) = &result
         && failure.set(copy_of(error)).is_ok()
     {
@@ -52,15 +53,15 @@ fn note(failure: &OnceLock<io::Error>, result: io::Result<()>) -> io::Result<()>
 
 impl Disk for FailStopDisk {
     fn get(&self, table: Table, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
-        self.disk.get(table, key)
+        note(&self.failure, self.disk.get(table, key))
     }
 
     fn range(&self, table: Table, keys: KeyRange, limit: usize) -> io::Result<Vec<Row>> {
-        self.disk.range(table, keys, limit)
+        note(&self.failure, self.disk.range(table, keys, limit))
     }
 
     fn last_until(&self, table: Table, key: &[u8]) -> io::Result<Option<Row>> {
-        self.disk.last_until(table, key)
+        note(&self.failure, self.disk.last_until(table, key))
     }
 
     fn put(&self, table: Table, key: &[u8], value: &[u8]) -> io::Result<()> {

@@ -110,6 +110,14 @@ async fn a_failing_write_stops_the_store_cleanly() {
     assert!(nth > 101, "only the writes before number {nth} could fail");
 }
 
+#[test]
+fn a_failed_read_is_kept_as_the_reason_to_stop() {
+    let unreadable = SimulatedDisk::new(1);
+    drop(unreadable.crash(Loss::Lost));
+    let disk = crate::disk::FailStopDisk::new(std::sync::Arc::new(unreadable));
+    assert!(disk.range(Table::Log, vec![]..=vec![1], 1).is_err() && disk.failure().is_some());
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_failing_sync_stops_the_store_cleanly() {
     let mut nth = 1;
