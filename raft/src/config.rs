@@ -97,6 +97,9 @@ impl Config {
         if min.is_zero() || max <= min {
             return Err("election-timeout: expected MIN..MAX with 0 < MIN < MAX".into());
         }
+        if self.heartbeat_interval.is_zero() {
+            return Err("heartbeat-interval: expected a time above 0".into());
+        }
         if self.heartbeat_interval * 2 > min {
             return Err(format!(
                 "election-timeout: MIN must be at least twice the heartbeat interval ({} ms)",

@@ -75,6 +75,8 @@ async fn everything_that_is_wrong_is_told_at_once_and_nothing_is_made() {
     let checked = run(words.clone().chain(timeout), &[]).await;
     checked.exits(64, &[&format!("remoting-addr: {http} is taken by http-addr")]);
     let elsewhere = [timeout[0], &at_port];
+    let never = words.clone().chain(elsewhere).chain(["--heartbeat-interval=0ms"]);
+    run(never, &[]).await.exits(64, &["heartbeat-interval: expected"]);
     run(words.chain(elsewhere), &[]).await.exits(0, &["namesrv would start", "command line"]);
 }
 
