@@ -93,7 +93,7 @@ impl fmt::Display for Trouble {
                 write!(
                     f,
                     "the network between the replicas is slow for their settings: an answer takes \
-                     {} ms, and leaders may be lost at any time; start all replicas with \
+                     {} ms, so reads may fail and leaders may be lost at any time; start all replicas with \
                      --heartbeat-interval {}ms --election-timeout {}ms..{}ms",
                     round_trip.as_millis(),
                     heartbeat.as_millis(),
@@ -137,8 +137,10 @@ pub(crate) fn diagnose(
     let majority =
         |voters: &BTreeSet<NodeId>| voters.iter().filter_map(answer).sorted().nth(voters.len() / 2);
     let quorum: Option<Vec<Duration>> = configs.iter().map(majority).collect();
+    // Among more than three voters, a follower's read also waits for the leader's heartbeats (`rounds.rs`).
+    let hops = if configs.iter().all(|voters| voters.len() > 3) { 2 } else { 1 };
     match quorum.map(|majorities| majorities.into_iter().max().unwrap_or_default()) {
-        Some(round_trip) if round_trip > round_trip_max(election_timeout_min, was_slow) => {
+        Some(round_trip) if round_trip * hops > round_trip_max(election_timeout_min, was_slow) => {
             let steps = u32::try_from(round_trip.as_millis().div_ceil(STEP.as_millis()));
             Some(Trouble::SlowNetwork { round_trip: STEP * steps.unwrap_or(u32::MAX) })
         }
@@ -193,6 +195,7 @@ mod tests {
         let three = [&[1, 2, 3][..]];
         let slow = |ms| Some(Trouble::SlowNetwork { round_trip: Duration::from_millis(ms) });
         assert_eq!(found(&three, &[(2, Some(60)), (3, Some(60))], false), None);
+        assert_eq!(found(&[&[1, 2, 3, 4]], &[2, 3, 4].map(|id| (id, Some(60))), false), slow(60));
         assert_eq!(found(&three, &[(2, Some(1)), (3, Some(400))], false), None);
         assert_eq!(found(&three, &[(2, Some(201)), (3, Some(400))], false), slow(210));
         assert_eq!(found(&three, &[(2, Some(201)), (3, None)], true), slow(210));
@@ -207,7 +210,7 @@ mod tests {
             let round_trip = Duration::from_millis(ms);
             let (heartbeat, min, max) = recommended_times(round_trip);
             assert!(heartbeat * 2 <= min && min < max, "{ms} ms: they do not fit together");
-            assert!(round_trip < round_trip_max(min, true), "{ms} ms");
+            assert!(round_trip * 2 < round_trip_max(min, true), "{ms} ms");
         }
     }
 
