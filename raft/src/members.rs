@@ -182,26 +182,36 @@ impl RunningReplica {
         self.change(guard.log_id, ChangeMembers::RemoveVoters(ids), deadline).await
     }
 
-    /// Checks that a majority of the voters after a change answers now. A change takes effect when it is appended, so
-    /// without that majority nothing could be committed any more, not even a change that undoes it.
+    /// Checks that a majority of the voters after a change answers and has caught up. A change takes effect when it is
+    /// appended, so without that majority nothing could be committed any more, not even a change that undoes it.
     async fn check_quorum(
         &self,
         voters: Vec<NodeId>,
         deadline: Instant,
     ) -> Result<(), MemberError> {
         let majority = voters.len() / 2 + 1;
-        let alive = answering(&self.core, &voters, ping_deadline(deadline));
+        let applied = self.core.raft.watch_apply_progress().get().map_or(0, |last| last.index());
+        let deadline = ping_deadline(deadline);
+        // A replica whose disk is stuck still answers pings.
+        let caught_up = |id| async move {
+            while self.progress_of(id).is_none_or(|(matched, _)| matched < applied) {
+                pause(deadline).await.ok()?;
+            }
+            Some(id)
+        };
+        let alive = answering(&self.core, &voters, deadline).map(caught_up);
+        let alive = alive.buffer_unordered(voters.len()).filter_map(std::future::ready);
         let alive: Vec<NodeId> = alive.take(majority).collect().await;
         if alive.len() == majority {
             return Ok(());
         }
-        let silent = voters.iter().filter(|id| !alive.contains(id));
-        let silent: Vec<String> = silent.map(NodeId::to_string).collect();
+        self.check_leads()?;
+        let silent =
+            itertools::join(voters.iter().filter(|id| !alive.contains(id)), " and replica ");
         refused(format!(
-            "after this change there would be no quorum: {} replicas would vote, and there is no \
-             answer from replica {}. Start what is down, or remove it first",
+            "after this change there would be no quorum: {} replicas would vote, and these are down \
+             or lag behind: replica {silent}. Start them, let them catch up, or remove them first",
             voters.len(),
-            silent.join(" and replica ")
         ))
     }
 
@@ -295,7 +305,7 @@ impl RunningReplica {
     /// A new leader does not know yet how far the others are, so this waits for that too.
     async fn wait_until_caught_up(&self, id: NodeId, deadline: Instant) -> Result<(), MemberError> {
         loop {
-            let lag = self.lag_of(id);
+            let lag = self.progress_of(id).map(|(_, lag)| lag);
             if lag.is_some_and(|lag| lag <= LAG_MAX) {
                 return Ok(());
             }
@@ -311,11 +321,12 @@ impl RunningReplica {
         }
     }
 
-    fn lag_of(&self, id: NodeId) -> Option<u64> {
+    /// The last entry that a replica has stored, and how many it lacks.
+    fn progress_of(&self, id: NodeId) -> Option<(Index, u64)> {
         let metrics = self.core.raft.metrics();
         let metrics = metrics.borrow_watched();
         let matched = metrics.replication.as_ref()?.get(&id)?.as_ref()?.index();
-        Some(metrics.last_log_index.unwrap_or(0).saturating_sub(matched))
+        Some((matched, metrics.last_log_index.unwrap_or(0).saturating_sub(matched)))
     }
 
     /// Makes a change that was checked against the membership with the log id `checked`. It is refused if that is no

@@ -31,9 +31,9 @@ async fn no_change_is_made_that_needs_a_replica_that_is_down() {
     learner.until("4 has data", is_member_4).await;
     learner.stop().await;
     for (error, words) in [
-        (lead.remove(1, soon()).await.unwrap_err(), "no answer from replica 3."),
-        (lead.remove(2, soon()).await.unwrap_err(), "no answer from replica 3."),
-        (lead.promote(4, soon()).await.unwrap_err(), "no answer from replica 3 and replica 4."),
+        (lead.remove(1, soon()).await.unwrap_err(), "lag behind: replica 3."),
+        (lead.remove(2, soon()).await.unwrap_err(), "lag behind: replica 3."),
+        (lead.promote(4, soon()).await.unwrap_err(), "lag behind: replica 3 and replica 4."),
         (lead.transfer(3, soon()).await.unwrap_err(), "replica 3 does not answer"),
     ] {
         assert!(matches!(&error, MemberError::Refused(why) if why.contains(words)), "{error}");
@@ -44,7 +44,7 @@ async fn no_change_is_made_that_needs_a_replica_that_is_down() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_leadership_is_not_transferred_to_a_voter_that_is_far_behind() {
+async fn no_transfer_and_no_removal_relies_on_a_voter_that_is_far_behind() {
     let (cluster, mut nodes) = Cluster::patient([1, 2, 3]).simulated().await;
     let (lead, behind) = (take_leader(&mut nodes).await, nodes[0].id());
     cluster.disks[&behind].set_sync_latency(Some(STUCK));
@@ -53,6 +53,8 @@ async fn the_leadership_is_not_transferred_to_a_voter_that_is_far_behind() {
         try_join_all(writes).await.expect("two are a quorum");
     }
     let refused = lead.replica.transfer(behind, Instant::now() + Duration::from_secs(1)).await;
+    assert!(matches!(refused, Err(MemberError::Refused(_))), "{refused:?}");
+    let refused = lead.replica.remove(nodes[1].id(), soon()).await;
     assert!(matches!(refused, Err(MemberError::Refused(_))), "{refused:?}");
     lead.propose("after").await.expect("it still leads");
 }
