@@ -1,6 +1,7 @@
 //! How a replica listens and dials. This file has real sockets. A simulation replaces them. [`secured`] adds TLS to
 //! either.
 
+mod resolver;
 mod tls;
 
 use std::io;
@@ -10,7 +11,7 @@ use std::time::Duration;
 
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpStream, lookup_host};
 
 pub use self::tls::{secured, secured_dialling};
 
@@ -44,7 +45,8 @@ pub struct Tcp;
 
 impl Network for Tcp {
     fn dial<'a>(&'a self, address: &'a str) -> NetworkFuture<'a, Box<dyn Stream>> {
-        Box::pin(async move { prepare(TcpStream::connect(address).await?) })
+        let sockets = resolver::resolve(address, lookup_host(address.to_owned()));
+        Box::pin(async move { prepare(TcpStream::connect(&*sockets.await?).await?) })
     }
 }
 
