@@ -21,6 +21,12 @@ pub(crate) fn text_of(value: &RawValue) -> serde_json::Result<Option<Cow<'_, str
     }
 }
 
+/// The JSON of a value that must not be a string. serde's error would quote a whole string, with up to six bytes for
+/// each, so it gets a short one instead.
+pub(crate) fn without_text(value: &RawValue) -> &str {
+    if value.get().starts_with('"') { r#""...""# } else { value.get() }
+}
+
 /// Calls `each` with every element of a list.
 ///
 /// # Errors
@@ -29,7 +35,7 @@ pub(crate) fn for_each_element<'a>(
     list: &'a RawValue,
     each: impl FnMut(&'a RawValue) -> serde_json::Result<()>,
 ) -> serde_json::Result<()> {
-    serde_json::Deserializer::from_str(list.get()).deserialize_any(Elements(each))
+    serde_json::Deserializer::from_str(without_text(list)).deserialize_any(Elements(each))
 }
 
 /// Calls `each` with the key and the value of every member of an object, in the order of the text.
@@ -41,7 +47,7 @@ pub(crate) fn for_each_member<'a, K: Deserialize<'a>>(
     each: impl FnMut(K, &'a RawValue) -> serde_json::Result<()>,
 ) -> serde_json::Result<()> {
     let members = Members { each, keys: PhantomData };
-    serde_json::Deserializer::from_str(object.get()).deserialize_any(members)
+    serde_json::Deserializer::from_str(without_text(object)).deserialize_any(members)
 }
 
 /// Calls `each` with the name and the value of every field of an object, but for those that are null.

@@ -20,6 +20,8 @@ use crate::errors::ServiceError;
 const SMALL_BYTES_MAX: usize = 64 * 1024;
 /// A growing body takes memory from the budget in steps of this size.
 const UNIT_BYTES: usize = 64 * 1024;
+/// No field is this long. serde's errors quote a misplaced string in full, which takes many times its size.
+const STRING_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// Some programs write this before their JSON. A parser may ignore it (RFC 8259, section 8.1).
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
@@ -147,6 +149,7 @@ fn parse<T: DeserializeOwned>(bytes: &[u8], describe: Describe) -> HttpResult<T>
         matches!(bytes, [0xFF, 0xFE, ..] | [0xFE, 0xFF, ..] | [b'{', 0, ..] | [0, b'{', ..]);
     let expected = match bytes.trim_ascii_start().first() {
         _ if is_utf_16 => "JSON in UTF-8; this is UTF-16",
+        _ if has_overlong_string(bytes) => "JSON whose strings have at most 2 MiB each",
         // Following the path to each field costs as much as parsing. So this is done only for a refusal.
         Some(b'{') => {
             return Ok(serde_json::from_slice(bytes).map_err(|why| describe(bytes, &why))?);
@@ -156,6 +159,17 @@ fn parse<T: DeserializeOwned>(bytes: &[u8], describe: Describe) -> HttpResult<T>
         None => "a JSON object; the body is empty",
     };
     Err(ServiceError::invalid("body", expected).into())
+}
+
+fn has_overlong_string(json: &[u8]) -> bool {
+    let mut is_escaped = false;
+    let is_quote = |byte: &u8| {
+        let was_escaped = is_escaped;
+        is_escaped = !was_escaped && *byte == b'\\';
+        !was_escaped && *byte == b'"'
+    };
+    let mut strings = json.split(is_quote).skip(1).step_by(2);
+    json.len() > STRING_BYTES_MAX && strings.any(|string| string.len() > STRING_BYTES_MAX)
 }
 
 /// Where a body that may hold a secret is wrong. serde's messages, and the names of unknown fields, would repeat parts
@@ -227,6 +241,13 @@ mod tests {
         let chunks = filled.as_bytes().chunks(16 * 1024).map(Bytes::copy_from_slice);
         let chunks: Vec<std::io::Result<_>> = chunks.map(Ok).collect();
         read(budget, declared, Body::from_stream(futures_util::stream::iter(chunks))).await
+    }
+
+    #[test]
+    fn an_overlong_string_is_refused_but_not_white_space() {
+        let is_read = |json: String| parse::<PutKv>(json.as_bytes(), locate).is_ok();
+        assert!(!is_read(format!(r#"{{"value":"{}"}}"#, r#"x\""#.repeat(MIB))));
+        assert!(is_read(format!(r#"{{"value":"\\"{}}}"#, " ".repeat(3 * MIB))));
     }
 
     #[tokio::test]

@@ -3,8 +3,9 @@
 use smart_default::SmartDefault;
 
 use super::declare::{bodies, from_json};
-use super::json::{self, exactly, table};
+use super::json::{self, table};
 use super::{MAPPING_VERSION, Table};
+use crate::raw_json::without_text;
 
 /// The maximum number of queue ids that one mapping may list. RocketMQ's tools create a few hundred.
 const MAPPED_QUEUES_MAX: usize = 1_000_000;
@@ -36,7 +37,8 @@ bodies! {
         /// The broker that owns them.
         bname: String = "bname";
         /// The topic's queue → the broker's queue.
-        curr_id_map: Table<i32, i32> = "currIdMap", table(MAPPED_QUEUES_MAX, exactly);
+        curr_id_map: Table<i32, i32> =
+            "currIdMap", table(MAPPED_QUEUES_MAX, |id, _| serde_json::from_str(without_text(id)));
         /// Set while the mapping is being moved.
         dirty: bool = "dirty";
         /// Grows with each move; clients use the mapping with the highest epoch.

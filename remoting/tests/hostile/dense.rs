@@ -66,6 +66,8 @@ fn escaped() -> Vec<String> {
         }
         all.push(format!(r#"{{"table":{{"{text}":"{text}"}}}}"#));
         all.push(format!(r#"{{"table":{{{text}:"{text}"}}}}"#));
+        // An error must not quote a string that stands in place of a list or a table.
+        all.push(format!(r#"{{"table":"{0}","topicList":"{0}"}}"#, "\x7F".repeat(bytes)));
     }
     all
 }
@@ -101,6 +103,9 @@ pub(crate) fn zlib() -> Vec<Vec<u8>> {
             plain.push([version, none, servers, &word(1), table].concat());
         }
     }
+    let misplaced = format!(r#"{{"currIdMap":{{0:"{}"}}}}"#, "\x7F".repeat(200_000));
+    plain.push([version, none, servers, &word(1), &part(misplaced.as_bytes())].concat());
+    plain.push([version, &word(1), &part(&vec![0xFF; 200_000]), servers, none].concat());
     plain.extend([vec![0; 200_000], vec![b'{'; 200_000], vec![0; 2_000_000], vec![0x7F; 200_000]]);
     plain.iter().map(|plain| compressed(plain)).collect()
 }

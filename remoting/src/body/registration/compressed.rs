@@ -124,7 +124,7 @@ fn mapping(
 /// spaces.
 fn topic(line: &[u8], allowance: &Allowance) -> Result<(String, TopicConfig), BodyError> {
     let wrong = |what: &str| {
-        let shown: String = String::from_utf8_lossy(line).chars().take(160).collect();
+        let shown = String::from_utf8_lossy(&line[..line.len().min(160)]);
         BodyError::Layout(format!("the topic line {shown:?} {what}"))
     };
     let text = std::str::from_utf8(line).map_err(|_| wrong("is not UTF-8"))?;
