@@ -1,7 +1,7 @@
 //! Consumer groups and who is connected: their settings (200, 201, 207, 352), members (203, 204,
 //! 328) and progress (208, 317), and setting it (222, 314).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use signpost_remoting::body::SubscriptionGroup;
@@ -54,7 +54,8 @@ impl Service {
         self.may_change()?;
         self.groups.remove(&header.group_name).await?;
         self.share_group(&header.group_name).await?;
-        if header.clean_offset {
+        // RocketMQ 4.9 has another name for this field.
+        if header.clean_offset || request.ext.get("removeOffset") == Some("true") {
             self.offsets.forget(|_, group| group == header.group_name);
             self.offsets.flushed().await?;
         }
@@ -85,15 +86,15 @@ impl Service {
         Ok(done().with_body(AllProducers { data }.to_json()))
     }
 
-    /// GET_CONSUME_STATS (208): the topics in which the group has an offset, or the one that is
-    /// named.
+    /// GET_CONSUME_STATS (208): the topics in which the group has an offset, or those that are named.
     pub(super) async fn consume_stats(self: Arc<Self>, request: RemotingCommand) -> Answer {
         let header = ConsumerGroupHeader::from_ext(&request.ext)?;
         let group = header.consumer_group;
         let mut offsets = self.offsets.of_group(&group);
-        if let Some(named) = header.topic.filter(|topic| !topic.is_empty()) {
-            let there = offsets.remove(&named).unwrap_or_default();
-            offsets = BTreeMap::from([(named, there)]);
+        let listed = request.ext.get("topicList").filter(|list| !list.is_empty());
+        if let Some(named) = listed.or(header.topic.as_deref()).filter(|named| !named.is_empty()) {
+            let of = |name: &str| (name.to_owned(), offsets.remove(name).unwrap_or_default());
+            offsets = BTreeSet::from_iter(named.split(';')).into_iter().map(of).collect();
         }
         let all = self.blocking(move |service| {
             let mut all = GroupProgress::default();

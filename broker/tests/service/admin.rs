@@ -68,6 +68,8 @@ async fn queues_groups_and_progress_are_shown_as_mqadmin_reads_them() {
     assert_contains(&progress, &[head]);
     let nobody = consumer.show(208, &[("consumerGroup", "other")]).await;
     assert_eq!(nobody, r#"{"consumeTps":0.0,"offsetTable":{}}"#);
+    let listed = consumer.show(208, &[("consumerGroup", "other"), ("topicList", "U;T;")]).await;
+    assert_contains(&listed, &[r#""topic":"T""#]);
 
     let connections = consumer.show(203, &[("consumerGroup", "g")]).await;
     let parts = [
@@ -91,11 +93,12 @@ async fn queues_groups_and_progress_are_shown_as_mqadmin_reads_them() {
     let all = consumer.show(201, &[]).await;
     assert_contains(&all, &[r#""groupName":"g""#, r#""retryMaxTimes":3"#]);
     assert_contains(&consumer.show(352, &[("group", "g")]).await, &[r#""retryMaxTimes":3"#]);
-    let delete = [("groupName", "g"), ("cleanOffset", "true")];
-    assert_eq!(consumer.call(207, &delete).await.code, 0);
-    assert_eq!(consumer.call(352, &[("group", "g")]).await.code, 26);
-    let gone = consumer.show(208, &[("consumerGroup", "g")]).await;
-    assert!(!gone.contains("queueId"), "{gone}");
+    for field in ["cleanOffset", "removeOffset"] {
+        assert_eq!(consumer.commit("T", "1", "2").await, 0);
+        assert_eq!(consumer.call(207, &[("groupName", "g"), (field, "true")]).await.code, 0);
+        assert_eq!(consumer.call(352, &[("group", "g")]).await.code, 26);
+        assert_eq!(consumer.show(208, &[("consumerGroup", "g")]).await, nobody, "{field}");
+    }
 
     let shown = consumer.show(28, &[]).await;
     let table: serde_json::Value = serde_json::from_str(&shown).unwrap();

@@ -15,6 +15,12 @@ const SUBSCRIPTIONS_MAX: usize = 4_096;
 /// The maximum number of tags of one subscription.
 const TAGS_MAX: usize = 4_096;
 
+/// The values of RocketMQ's enums, in the order of their ordinals.
+const STARTS: &str = "CONSUME_FROM_LAST_OFFSET CONSUME_FROM_LAST_OFFSET_AND_FROM_MIN_WHEN_BOOT_FIRST \
+    CONSUME_FROM_MIN_OFFSET CONSUME_FROM_MAX_OFFSET CONSUME_FROM_FIRST_OFFSET CONSUME_FROM_TIMESTAMP";
+const CONSUME_TYPES: &str = "CONSUME_ACTIVELY CONSUME_PASSIVELY CONSUME_POP";
+const MESSAGE_MODELS: &str = "BROADCASTING CLUSTERING";
+
 bodies! {
     /// RocketMQ's `HeartbeatData`: a client, and the groups that it is a member of.
     #[derive(Default)]
@@ -29,12 +35,12 @@ bodies! {
     #[derive(Default)]
     pub ConsumerData {
         /// Where a group without stored offsets begins.
-        consume_from_where: String = "consumeFromWhere", enum_name;
+        consume_from_where: String = "consumeFromWhere", enum_name(STARTS);
         /// `CONSUME_ACTIVELY` (pull), `CONSUME_PASSIVELY` (push), `CONSUME_POP`.
-        consume_type: String = "consumeType", enum_name;
+        consume_type: String = "consumeType", enum_name(CONSUME_TYPES);
         group_name: String = "groupName";
         /// `CLUSTERING` or `BROADCASTING`.
-        message_model: String = "messageModel", enum_name;
+        message_model: String = "messageModel", enum_name(MESSAGE_MODELS);
         subscription_data_set: Vec<Subscription> =
             "subscriptionDataSet", list(SUBSCRIPTIONS_MAX, object);
         /// Whether it belongs to a unit.
@@ -76,11 +82,16 @@ bodies! {
 from_json!(FilterCheck, Heartbeat);
 to_json!(Heartbeat);
 
-/// Reads the name of an enum's value, which fastjson accepts in upper and lower case.
-fn enum_name(value: &RawValue, allowance: &Allowance) -> serde_json::Result<String> {
-    let mut name = String::read(value, allowance)?.unwrap_or_default();
-    name.make_ascii_uppercase();
-    Ok(name)
+/// Reads the name of an enum's value. fastjson accepts upper and lower case, and the ordinal, which C++ clients send.
+fn enum_name(names: &'static str) -> impl Fn(&RawValue, &Allowance) -> serde_json::Result<String> {
+    move |value, allowance| {
+        if let Some(name) = value.get().parse().ok().and_then(|at| names.split(' ').nth(at)) {
+            return allowance.take(name.len()).map(|()| name.to_owned());
+        }
+        let mut name = String::read(value, allowance)?.unwrap_or_default();
+        name.make_ascii_uppercase();
+        Ok(name)
+    }
 }
 
 /// Reads the hashes of tags, which Go writes as texts.
@@ -182,6 +193,8 @@ mod tests {
         );
         assert_eq!(data.subscription_data_set[0].code_set, [2_598_919]);
         assert!(data.subscription_data_set[0].is_by_tags());
+        let cpp = Heartbeat::from_json(br#"{"consumerDataSet":[{"messageModel":0}]}"#).unwrap();
+        assert_eq!(cpp.consumer_data_set[0].message_model, "BROADCASTING");
         assert_eq!(Heartbeat::from_json(b"{}"), Ok(Heartbeat::default()));
         for wrong in ["", "[]", "7", r#"{"consumerDataSet":{}}"#, r#"{"consumerDataSet":[7]}"#] {
             assert!(Heartbeat::from_json(wrong.as_bytes()).is_err(), "{wrong}");
