@@ -277,7 +277,7 @@ impl<'a> Fields<'a> {
             prepared_transaction_offset: self.take(8, "transaction offset")?.get_i64(),
             body: whole.slice_ref(self.counted(4, ["body length", "body"])?),
             topic: self.text(if magic == MAGIC_V1 { 1 } else { 2 }, ["topic length", "topic"])?,
-            properties: self.text(2, ["properties length", "properties"])?,
+            properties: lossy_text(self.counted(2, ["properties length", "properties"])?),
         };
         if !self.0.is_empty() {
             return Err(MessageError::Field("size"));
@@ -309,6 +309,14 @@ impl<'a> Fields<'a> {
         let port = self.take(4, what)?.get_u32();
         Ok(SocketAddr::new(ip, u16::try_from(port).map_err(|_| MessageError::Field(what))?))
     }
+}
+
+/// A stock broker stores the properties of a batch as they came, in any encoding, and such a record must not block its
+/// queue. Each byte that is not UTF-8 becomes `?`, so that the record keeps its size.
+fn lossy_text(bytes: &[u8]) -> String {
+    let repair =
+        |part: std::str::Utf8Chunk<'_>| part.valid().to_owned() + &"?".repeat(part.invalid().len());
+    str::from_utf8(bytes).map_or_else(|_| bytes.utf8_chunks().map(repair).collect(), str::to_owned)
 }
 
 fn put_host(dst: &mut BytesMut, host: SocketAddr) {

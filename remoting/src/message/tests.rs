@@ -33,6 +33,9 @@ fn a_stock_record_is_read_and_written_byte_for_byte() {
     message.encode_into(&mut written).unwrap();
     assert_eq!((written.len(), message.encoded_bytes()), (198, 198));
     assert_eq!(written, bytes);
+    written[194..196].copy_from_slice(b"\xD6\xD0");
+    let gbk = StoredMessage::decode(&mut written.freeze()).unwrap();
+    assert_eq!((gbk.property(properties::TAGS), gbk.encoded_bytes()), (Some("??gA"), 198));
 }
 
 #[test]
