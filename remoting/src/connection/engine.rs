@@ -16,7 +16,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 use futures_util::future::{self, BoxFuture, FutureExt as _, Join};
 use futures_util::stream::{FuturesUnordered, Stream};
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 use tokio_util::codec::Decoder;
@@ -36,8 +36,8 @@ use crate::{FrameCodec, FrameError, HeaderKind, RemotingCommand, response};
 const READ_MIN_BYTES: usize = 1024;
 const READ_MAX_BYTES: usize = 64 * 1024;
 
-/// How long a peer of another protocol may take to read its refusal.
-const REFUSAL_TIME_MAX: Duration = Duration::from_secs(1);
+/// How long a peer may take to read its last answers, or the refusal of its protocol.
+const LINGER_MAX: Duration = Duration::from_secs(1);
 
 thread_local! {
     /// The last command that this thread has received. Its memory is used for the next one, unless the handler took it. With
@@ -90,9 +90,12 @@ pub(crate) async fn run<Io: AsyncRead + AsyncWrite + Unpin>(
     };
     let reason = poll_fn(|cx| engine.poll(cx)).await;
     engine.fail_calls();
-    if matches!(reason, CloseReason::OtherProtocol(_)) {
+    let mut has_unread = || matches!(engine.io.read_u8().now_or_never(), Some(Ok(_)));
+    if matches!(reason, CloseReason::OtherProtocol(_))
+        || (reason == CloseReason::Drained && has_unread())
+    {
         // If the peer does not close the connection in time, we do.
-        let _ = timeout(REFUSAL_TIME_MAX, close_gently(&mut engine.io)).await;
+        let _ = timeout(LINGER_MAX, close_gently(&mut engine.io)).await;
     }
     end.ended = engine.ended(reason);
     end.ended.reason.clone()

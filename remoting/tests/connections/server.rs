@@ -157,6 +157,8 @@ async fn a_shutdown_answers_what_was_begun_and_begins_nothing() {
     assert_eq!(resting.receive().await, None, "a connection at rest closes at once");
     assert_eq!(raw.receive().await.unwrap().opaque, 1);
     assert_eq!(raw.receive().await, None);
+    // The server still reads. Closing with unread bytes would reset the connection, and could lose the answer.
+    raw.send(request(1, 3)).await;
     server.shut_down().await;
     assert_eq!(server.take_reasons(), [CloseReason::Drained, CloseReason::Drained]);
 }
