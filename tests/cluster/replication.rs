@@ -231,6 +231,13 @@ async fn a_new_master_goes_by_its_log_if_that_lacks_a_delivery_or_a_deletion() {
     led_by(&cluster, master.address, 2).await;
     insist(&client, master.address, update_topic("deleted", 1, 1, 6)).await;
     once(&client, master.address, send("deleted", "", "old")).await;
+    // This deletion fails before its record is written, because the offsets cannot be saved.
+    insist(&client, master.address, update_topic("half", 1, 1, 6)).await;
+    let blocker = master.data_dir.join("consumerOffset.json.new");
+    until("it is in the way", || async { std::fs::create_dir(&blocker) }).await;
+    let half = |code| command(code, &[("topic", "half")]);
+    done(&client, master.address, half(request::DELETE_TOPIC_IN_BROKER)).await.unwrap_err();
+    std::fs::remove_dir(blocker).unwrap();
     once(&client, master.address, send(TOPIC, "DELAY\u{1}1\u{2}", "delayed")).await;
     until_seen("the slave has it", async || slave.stored(), |all| all.len() > 1).await;
     link.cut();
@@ -250,6 +257,7 @@ async fn a_new_master_goes_by_its_log_if_that_lacks_a_delivery_or_a_deletion() {
     master.kill();
     serves(&client, slave.address, TOPIC, &["delayed"]).await;
     serves(&client, slave.address, "deleted", &["old"]).await;
+    done(&client, slave.address, half(request::GET_TOPIC_CONFIG)).await.expect("it is kept");
 }
 
 #[tokio::test]

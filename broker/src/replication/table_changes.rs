@@ -79,9 +79,10 @@ impl Service {
     /// Makes a change that the master has written into the log.
     pub(super) async fn apply_table_change(&self, change: TableChange) -> Result<(), Refused> {
         match change {
-            TableChange::Topic(name, topic, attributes) => {
+            // Only the deletion's own record removes a topic. Otherwise a failover could leave its messages behind.
+            TableChange::Topic(_, None, _) => Ok(()),
+            TableChange::Topic(name, Some(topic), attributes) => {
                 self.attributes.set(&name, attributes).await?;
-                let Some(topic) = topic else { return self.topics.remove(&name).await };
                 self.topics.change(&name, |_| Ok(Some(topic))).await.map(drop)
             }
             TableChange::Group(_, Some(group)) => self.groups.set(group).await,

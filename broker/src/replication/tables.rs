@@ -240,6 +240,7 @@ impl<'a> MasterTables<'a> {
             let Some((name, offset)) = deletion else { return Ok(()) };
             if offset.cast_unsigned() >= *as_of {
                 service.topics.remove(&name).await?;
+                service.attributes.set(&name, BTreeMap::new()).await?;
                 service.offsets.forget(|topic, _| topic == name);
                 service.offsets.flushed().await?;
             }
