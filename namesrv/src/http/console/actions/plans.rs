@@ -157,7 +157,7 @@ fn described(queues: &QueueConfig) -> String {
 
 pub(super) fn delete_topic(fields: &Fields, tables: &RouteTables) -> Checked<Plan> {
     let topic = fields.text("topic").to_owned();
-    names::registered("topic", &topic)?;
+    names::to_delete("topic", &topic)?;
     system::refuse(tables, &topic)?;
     let (brokers, away) = told_of_deletion(tables, &topic, &pending::of_topic(tables, &topic));
     let preview = html! {

@@ -27,7 +27,7 @@ pub(super) async fn list(request: &PageRequest) -> PageResult {
         let wanted = fields.text("q");
         Paged::of(topics.filter(|topic| is_found(topic, wanted)), ROWS, fields)
     })?;
-    let rows = html! { @for topic in &paged.rows { (row(tables, topic)) } };
+    let rows = html! { @for topic in &paged.rows { (row(request, tables, topic)) } };
     let of_broker = html! { label { "On broker" input name="broker" placeholder="whole name" value=(fields.text("broker")); } };
     let headings = ["Topic", "Brokers", "#Queues to read", "#Queues to write", "#Changed at index"];
     let body = html! {
@@ -41,7 +41,7 @@ pub(super) async fn list(request: &PageRequest) -> PageResult {
 }
 
 /// The counts are those of the queues that clients can use.
-fn row(tables: &RouteTables, topic: &str) -> Markup {
+fn row(request: &PageRequest, tables: &RouteTables, topic: &str) -> Markup {
     let brokers = tables.topic(topic).map_or(&[][..], |row| &row.queues);
     let (mut read, mut write) = (0_u64, 0_u64);
     for (broker, row) in brokers {
@@ -55,14 +55,15 @@ fn row(tables: &RouteTables, topic: &str) -> Markup {
             td { (some_names(brokers.iter().map(|(broker, _)| broker), 3)) }
             td.n { (count(read)) }
             td.n.warn[write == 0] { (count(write)) }
-            td.n { (tables.route_modified(topic, false)) }
+            td.n { (tables.route_modified(topic, request.api.service.config.order_message_enable)) }
         }
     }
 }
 
 pub(super) async fn one(request: &PageRequest) -> PageResult {
     let topic = request.fields.text("topic");
-    names::registered("topic", topic)?;
+    // A topic is deleted from this page, so it takes the same names.
+    names::to_delete("topic", topic)?;
     let (view, warning) = request.tables().await?;
     let route = view.tables.route(topic, request.api.service.config.order_message_enable);
     let queues = route.as_ref().map(|route| queues(request, route)).transpose()?;
