@@ -10,8 +10,10 @@ use signpost_client::types::PENDING_TOPICS;
 use signpost_namesrv::routes::command::{BrokerKey, RouteCommand, RouteOutcome};
 use signpost_raft::machine::{Index, NodeId, Term};
 
-/// Clients with this number and higher ones may not do what they try, if access control is enforced.
+/// Clients from this number up to those of storms may not do what they try, if access control is enforced.
 pub(crate) const FIRST_INTRUDER: u64 = 5_000_000;
+/// Clients of other kinds have lower numbers, because a run may have any number of storms.
+pub(crate) const FIRST_OF_STORMS: u64 = 6_000_000;
 
 /// One call of one client.
 #[derive(Debug, Clone, Serialize)]
@@ -226,7 +228,7 @@ impl Operation {
     /// Whether its client may not do what it tries.
     #[must_use]
     pub fn is_by_intruder(&self) -> bool {
-        self.client >= FIRST_INTRUDER
+        (FIRST_INTRUDER..FIRST_OF_STORMS).contains(&self.client)
     }
 
     /// Whether it was refused because its client may not do this.

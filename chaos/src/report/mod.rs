@@ -10,7 +10,7 @@
 
 mod charts;
 mod style;
-mod timeline;
+pub(crate) mod timeline;
 
 use chrono::DateTime;
 use itertools::Itertools as _;
@@ -37,7 +37,7 @@ pub fn page(run: &Run, judgement: &Judgement, command: &str) -> String {
     let (replicas, begun) = (scenario.replicas, civil(run.started.as_secs()));
     page += &format!("<p class=dim>Scenario <b>{name}</b>: {about}. ");
     page += &format!("{replicas} replicas, {network}{access}; seed {seed}, begun {begun} UTC.</p>");
-    let gaps = timeline::gaps(run, |one| one.is_acknowledged_write());
+    let gaps = timeline::gaps(run, |one| one.write().is_some());
     let gap = gaps.into_iter().map(|(from, to)| to - from).max();
     let tiles = [
         (count("faults").to_string(), format!("faults in {} s", lasted.as_secs())),

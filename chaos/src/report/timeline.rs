@@ -90,7 +90,7 @@ pub(super) fn draw(page: &mut String, run: &Run) {
     faults(&mut picture, run);
     picture.y += SPACE;
     for (name, gaps) in [
-        ("no write", gaps(run, Operation::is_acknowledged_write)),
+        ("no write", gaps(run, |one| one.write().is_some())),
         ("no read", gaps(run, Operation::is_linearizable_read)),
     ] {
         picture.name(name);
@@ -231,10 +231,13 @@ fn axis(picture: &mut Picture) {
 }
 
 /// Times in which calls of a kind were made, and none was answered.
-pub(super) fn gaps(run: &Run, is_of_kind: fn(&Operation) -> bool) -> Vec<(Duration, Duration)> {
+pub(crate) fn gaps(run: &Run, is_of_kind: fn(&Operation) -> bool) -> Vec<(Duration, Duration)> {
     let (operations, struck) = (&run.evidence.operations, run.struck);
-    let answered = operations.iter().filter(|one| one.answer().is_some() && is_of_kind(one));
-    let within = answered.map(|one| one.ended).filter(|at| *at >= struck.0);
-    let pairs = within.sorted().tuple_windows::<(_, _)>();
+    let calls = operations.iter().filter(|one| is_of_kind(one) && one.ended >= struck.0);
+    let answered = calls.clone().filter(|one| one.answer().is_some()).map(|one| one.ended);
+    // An outage may begin before the first answer, or never end.
+    let first = calls.clone().map(|one| one.began.max(struck.0)).min();
+    let moments = answered.chain(first).chain(calls.map(|one| one.ended).max());
+    let pairs = moments.sorted().tuple_windows::<(_, _)>();
     pairs.filter(|(from, to)| *to - *from >= GAP && *from < struck.1).collect()
 }

@@ -34,15 +34,13 @@ const SPREAD: Duration = Duration::from_millis(3);
 const STORM_TIMEOUT: Duration = Duration::from_secs(12);
 /// Longer than any storm: these brokers send no heartbeats, and unregister.
 const STORM_LEASE_TTL: Duration = Duration::from_secs(120);
-/// Clients of other kinds have lower numbers.
-const FIRST_OF_STORMS: u64 = 2_000_000;
 
 /// How long a large registration may take, and then the end of its broker.
 const LARGE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The length of each topic's name, and how many bytes it takes in a registration.
 const TOPIC_CHARS: usize = 100;
 const TOPIC_BYTES: u64 = 350;
-/// Clients of other kinds have lower numbers, or those of a storm.
+/// The numbers of readers lie between those of producers and of stock brokers.
 const FIRST_READER: u64 = 1_900_000;
 const READERS: u64 = 3;
 const READ_INTERVAL: Duration = Duration::from_millis(25);
@@ -108,7 +106,7 @@ pub(crate) async fn register_at_once(clients: &ClientSettings, number: u64, coun
     let topics = [0, 1].map(|topic| format!("{}-storm-{topic}", clients.names.prefix));
     let began = clients.recorder.now();
     let registering = (0..count).map(|broker| {
-        let id = FIRST_OF_STORMS + number * 10_000 + broker;
+        let id = crate::history::FIRST_OF_STORMS + number * 10_000 + broker;
         let mut client = ClientSession::new(id, number, &clients);
         let register = RouteCommand::Register(client.register(&topics, false));
         async move {

@@ -9,6 +9,13 @@ use crate::faults::kind::FaultKind;
 use crate::faults::record::FaultRecord;
 use crate::history::{Call, Operation, Read};
 
+#[test]
+fn an_outage_that_never_ends_is_reported() {
+    let mut run = crate::run::Run { struck: (ms(0), ms(900)), ..Default::default() };
+    run.evidence.operations = vec![Operation { ended: ms(700), ..unknown(put("k", "a")) }];
+    assert_eq!(crate::report::timeline::gaps(&run, |_| true), [(ms(0), ms(700))]);
+}
+
 fn good_run() -> Evidence {
     let commands = [(2, put("k", "a")), (3, register("b", 1)), (5, put("k", "c"))];
     let operations = vec![
