@@ -30,9 +30,8 @@ async fn a_brokers_life() {
     let topics = BTreeMap::from([("A|b".to_owned(), Some(TopicConfig::default()))]);
     let patch = Patch { incarnation: 7, epoch, seq: 2, data_version: None, topics };
     client.patch_topics(&broker, &patch).await.expect("patched");
-    for mode in
-        [ReadMode::Linearizable, ReadMode::Local, ReadMode::AtLeast(epoch), ReadMode::AnyLocal]
-    {
+    let at_least = ReadMode::AtLeast(epoch);
+    for mode in [ReadMode::Linearizable, ReadMode::Local, at_least, ReadMode::AnyLocal] {
         let route = client.route("A|b", mode).await.expect("read");
         assert_eq!(route.value.expect("exists").broker_datas[0].master(), Some("a:10911"));
         let local = mode != ReadMode::Linearizable;

@@ -206,9 +206,8 @@ impl Ask<'_> {
         reply.check();
         if let Err(why) = description::check(&head, self.json.as_deref(), &reply) {
             let Reply { call, status, headers, text } = reply;
-            panic!(
-                "{call:.300} does not fit api/openapi.json: {why:.1000}\n{status} {headers:?} {text:.1000}"
-            );
+            let answer = format!("{status} {headers:?} {text:.1000}");
+            panic!("{call:.300} does not fit api/openapi.json: {why:.1000}\n{answer}");
         }
         reply
     }

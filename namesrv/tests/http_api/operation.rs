@@ -57,9 +57,8 @@ async fn operation_needs_the_token_and_nothing_happens_without() {
 #[tokio::test(start_paused = true)]
 async fn members_come_and_go() {
     let api = TestApi::start();
-    for (call, fourth_member) in
-        ADMIN_CALLS.into_iter().zip([Some("learner"), Some("voter"), None, None])
-    {
+    let roles = [Some("learner"), Some("voter"), None, None];
+    for (call, fourth_member) in ADMIN_CALLS.into_iter().zip(roles) {
         let reply = api.operate(call).await;
         assert!(reply.json()["index"].as_u64().is_some_and(|index| index > 0), "{reply:?}");
         let members = api.get("/v1/cluster").await.json()["members"].clone();
@@ -142,9 +141,8 @@ async fn metrics_are_what_happened() {
     api.get("/v1/routes/A").await;
     // This one goes through the router, and the one before it took the shortcut.
     api.get("/v1/routes/N%65ver").await;
-    for path in ["/no/such/path", "/nor/this"] {
-        api.get(path).await;
-    }
+    api.get("/no/such/path").await;
+    api.get("/nor/this").await;
     api.request("BREW /v1/topics").send().await;
     api.delete("/v1/brokers/C/broker-a/0").await;
     let reply = api.get("/metrics").await;

@@ -99,14 +99,8 @@ fn only_reads_need_no_credential() {
         let calls = calls().into_iter().filter(move |(_, _, needs)| *needs == role);
         calls.map(|(method, path, _)| format!("{method} {path}")).collect::<Vec<_>>()
     };
-    let for_anyone = [
-        "GET /rocketmq/{subgroup}",
-        "GET /livez",
-        "GET /readyz",
-        "GET /metrics",
-        "GET /v1/openapi.json",
-    ];
-    assert_eq!(of_role(CallRole::Anyone), for_anyone);
+    let for_anyone = ["/rocketmq/{subgroup}", "/livez", "/readyz", "/metrics", "/v1/openapi.json"];
+    assert_eq!(of_role(CallRole::Anyone), for_anyone.map(|path| format!("GET {path}")));
     for call in of_role(CallRole::Reader) {
         assert!(call.starts_with("GET ") && !call.contains("/v1/access"), "{call}");
     }

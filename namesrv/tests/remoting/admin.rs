@@ -34,8 +34,7 @@ async fn write_permission_is_wiped_and_restored_with_the_same_count_each_time() 
 async fn a_topic_is_deleted_everywhere_or_from_one_cluster() {
     let replica = Replica::with_master(&["T", "U"]).await;
     replica.master_elsewhere("b", &["T", "U"]);
-    let delete =
-        |topic: &str, cluster: &str| request(216, &[("topic", topic), ("clusterName", cluster)]);
+    let delete = |topic, cluster| request(216, &[("topic", topic), ("clusterName", cluster)]);
     for _replica in 0..2 {
         assert_eq!(replica.ask(delete("T", "C")).await.code, 0);
     }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use signpost_namesrv::config::RemotingReads;
 use signpost_namesrv::fake_log::{Calls, Proposals, Rounds};
+use signpost_raft::status::Role;
 use tokio::time::{Instant, timeout};
 
 use crate::kv::put;
@@ -12,10 +13,7 @@ use crate::replica::{DEADLINE, Replica, consistency, look_up, remark, request};
 const NEVER: Duration = Duration::from_secs(3600);
 
 fn lose_the_leader(replica: &Replica) {
-    replica.log.set_status(|status| {
-        status.leader = None;
-        status.role = signpost_raft::status::Role::Follower;
-    });
+    replica.log.set_status(|status| (status.leader, status.role) = (None, Role::Follower));
 }
 
 #[tokio::test]

@@ -17,11 +17,8 @@ async fn clusters_and_brokers() {
     let replica = Replica::start().await;
     let empty = replica.ask(request(106, &[])).await;
     assert_eq!(text(&empty), r#"{"brokerAddrTable":{},"clusterAddrTable":{}}"#);
-    replica.register(Register {
-        zone: Some("east".into()),
-        enable_acting_master: Some(true),
-        ..registration("a", 1, &["T"])
-    });
+    let (zone, enable_acting_master) = (Some("east".into()), Some(true));
+    replica.register(Register { zone, enable_acting_master, ..registration("a", 1, &["T"]) });
     replica.register(stock_broker("a", 1, "slave:10911", &[]));
     replica.master_elsewhere("b", &["T"]);
     let answer = replica.ask(request(106, &[])).await;
@@ -33,8 +30,7 @@ async fn clusters_and_brokers() {
     let b = json!({"brokerAddrs": {"0": "b:10911"}, "brokerName": "b", "cluster": "D",
         "enableActingMaster": false});
     assert_eq!(info["brokerAddrTable"]["b"], b);
-    let former = RemotingCommand { version: OLD, ..request(106, &[]) };
-    let former = replica.ask(former).await;
+    let former = replica.ask(RemotingCommand { version: OLD, ..request(106, &[]) }).await;
     assert_eq!(text(&former), text(&answer).replace(r#","enableActingMaster":false"#, ""));
     // The latest registration decides on both: the slave says nothing of them.
     assert_eq!(info["brokerAddrTable"]["a"]["enableActingMaster"], json!(false));
@@ -45,14 +41,12 @@ async fn clusters_and_brokers() {
 async fn members_of_a_name() {
     let replica = Replica::with_master(&["T"]).await;
     let ask = |name: &str| request(901, &[("clusterName", "Any"), ("brokerName", name)]);
-    let known = replica.ask(ask("a")).await;
-    let expected =
-        r#"{"brokerMemberGroup":{"brokerAddrs":{0:"a:10911"},"brokerName":"a","cluster":"Any"}}"#;
-    assert_eq!((known.code, text(&known)), (0, expected));
-    let unknown = replica.ask(ask("nobody")).await;
-    let expected =
-        r#"{"brokerMemberGroup":{"brokerAddrs":{},"brokerName":"nobody","cluster":"Any"}}"#;
-    assert_eq!((unknown.code, text(&unknown)), (0, expected));
+    for (name, members) in [("a", r#"{0:"a:10911"}"#), ("nobody", "{}")] {
+        let group = format!(r#"{{"brokerAddrs":{members},"brokerName":"{name}","cluster":"Any"}}"#);
+        let expected = format!(r#"{{"brokerMemberGroup":{group}}}"#);
+        let answer = replica.ask(ask(name)).await;
+        assert_eq!((answer.code, text(&answer)), (0, &*expected));
+    }
 }
 
 #[tokio::test]
@@ -90,8 +84,7 @@ async fn members_are_told_to_who_asks_for_name_servers() {
     let replica = Replica::start().await;
     let expected = "remoting-1:9876;remoting-2:9876;remoting-3:9876";
     for uri in ["/rocketmq/nsaddr", "/rocketmq/nsaddr-unit1?nofix=1"] {
-        let (status, body) = replica.http(uri).await;
-        assert_eq!((status, &body[..]), (200, expected), "{uri}");
+        assert_eq!(replica.http(uri).await, (200, expected.to_owned()), "{uri}");
     }
     for uri in ["/rocketmq", "/rocketmq/", "/rocketmq/other", "/rocketmq/nsaddrs"] {
         assert_eq!(replica.http(uri).await.0, 404, "{uri}");

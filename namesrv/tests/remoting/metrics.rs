@@ -15,8 +15,7 @@ async fn requests_are_counted_by_name_and_by_their_answers_codes() {
     for topic in ["T", "T", "nowhere"] {
         replica.ask(look_up(topic)).await;
     }
-    replica.ask(request(codes::GET_NAMESRV_CONFIG, &[])).await;
-    for code in [4711, 4712] {
+    for code in [codes::GET_NAMESRV_CONFIG, 4711, 4712] {
         replica.ask(request(code, &[])).await;
     }
     let (status, text) = replica.http("/metrics").await;

@@ -90,10 +90,7 @@ async fn a_replica_that_is_removed_answers_nothing_and_closes_its_listener() {
 #[tokio::test]
 async fn a_replica_that_must_not_answer_from_its_tables_does_not_even_without_a_leader() {
     let replica = Replica::with_master(&["T"]).await;
-    replica.log.set_status(|status| {
-        status.leader = None;
-        status.initialized = false;
-    });
+    replica.log.set_status(|status| (status.leader, status.initialized) = (None, false));
     for code in [105, 106, 206, 101] {
         let refused = replica.ask(request(code, &[("topic", "Never")])).await;
         assert_eq!(refused.code, 1, "neither 17 nor an empty list: {refused:?}");

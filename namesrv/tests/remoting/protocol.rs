@@ -45,14 +45,12 @@ async fn large_bodies_are_for_registrations_only() {
 #[tokio::test]
 async fn a_connection_behind_a_load_balancer_is_served_and_its_client_known_if_that_is_trusted() {
     let (log, _guard) = listen();
-    let trusting = |config: &mut NodeConfig| {
+    let trust = |config: &mut NodeConfig| {
         config.remoting.trusted_proxies =
             ["10.0.0.0/8", "127.0.0.0/8"].map(|network| network.parse().expect("CIDR")).into();
     };
-    for (replica, client) in [
-        (Replica::start().await, "127.0.0.1:"),
-        (Replica::start_with(trusting).await, "10.1.1.1:40000"),
-    ] {
+    let (usual, trusting) = (Replica::start().await, Replica::start_with(trust).await);
+    for (replica, client) in [(usual, "127.0.0.1:"), (trusting, "10.1.1.1:40000")] {
         let mut peer = replica.dial().await;
         let header = b"PROXY TCP4 10.1.1.1 10.1.1.2 40000 9876\r\n";
         peer.frames.get_mut().write_all(header).await.expect("connected");

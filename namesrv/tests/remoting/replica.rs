@@ -118,12 +118,11 @@ impl Peer {
         Self { frames: Framed::new(stream, FrameCodec::default()), opaque: 0 }
     }
 
-    /// Sends a request under the next id, and answers that.
-    pub(crate) async fn send(&mut self, mut request: RemotingCommand) -> i32 {
+    /// Sends a request under the next id.
+    pub(crate) async fn send(&mut self, mut request: RemotingCommand) {
         self.opaque += 1;
         request.opaque = self.opaque;
         self.frames.send(request).await.expect("the connection is open");
-        self.opaque
     }
 
     /// The next answer. `None` means that the replica has closed the connection.
@@ -134,10 +133,10 @@ impl Peer {
 
     pub(crate) async fn ask(&mut self, request: RemotingCommand) -> RemotingCommand {
         let header = request.header;
-        let opaque = self.send(request).await;
+        self.send(request).await;
         let answer = self.hear().await.expect("an answer");
         assert!(answer.is_response() && !answer.is_oneway(), "{answer:?}");
-        assert_eq!((answer.opaque, answer.header), (opaque, header), "{answer:?}");
+        assert_eq!((answer.opaque, answer.header), (self.opaque, header), "{answer:?}");
         if answer.code != 0 {
             let remark = answer.remark.as_deref().unwrap_or_default();
             assert!(!remark.is_empty(), "an error says why: {answer:?}");

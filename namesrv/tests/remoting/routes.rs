@@ -85,16 +85,14 @@ async fn a_zone_sees_its_own_brokers_and_groups_without_a_master() {
     replica.register(zoned("a", "East"));
     replica.register(zoned("b", "west"));
     replica.register(slave("c", 1, &["T", "U"]));
-    let in_zone = |zone: &str| {
-        request(105, &[("topic", "T"), ("__ZONE_MODE", "true"), ("__ZONE_NAME", zone)])
-    };
+    let in_zone =
+        |zone| request(105, &[("topic", "T"), ("__ZONE_MODE", "true"), ("__ZONE_NAME", zone)]);
     let brokers = |answer: &RemotingCommand| {
         assert_eq!(answer.code, 0, "{answer:?}");
         let route = TopicRouteData::from_json(&answer.body).expect("a route");
         let names: Vec<_> = route.queue_datas.into_iter().map(|it| it.broker_name).collect();
         assert!(route.broker_datas.iter().map(|it| &it.broker_name).eq(&names), "{names:?}");
-        let filters: Vec<String> =
-            route.filter_server_table.into_iter().map(|(of, _)| of).collect();
+        let filters = Vec::from_iter(route.filter_server_table.into_iter().map(|(of, _)| of));
         (names, filters)
     };
     let east: (Vec<String>, Vec<String>) = brokers(&replica.ask(in_zone("EAST")).await);

@@ -61,9 +61,8 @@ fn variants(example: &Example, values: &[Value]) -> Vec<(String, Example, bool)>
     };
     for pointer in places("", body) {
         for value in values {
-            add(format!("{pointer}={:.30}", value.to_string()), &pointer, &|it| {
-                it.clone_from(value)
-            });
+            let replace = |it: &mut Value| it.clone_from(value);
+            add(format!("{pointer}={:.30}", value.to_string()), &pointer, &replace);
         }
         for (name, _) in entries(body.pointer(&pointer).expect("a place in it")) {
             let remove = |it: &mut Value| drop(it.as_object_mut().map(|it| it.remove(name)));
