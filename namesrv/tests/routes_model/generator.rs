@@ -42,8 +42,7 @@ impl Generator {
     }
 
     fn unnamed(&mut self, tables: &RouteTables) -> RouteCommand {
-        let bases = tables.registrations().map(|live| live.base());
-        self.old_bases.extend(bases);
+        self.old_bases.extend(tables.registrations().map(|live| live.base()));
         if self.old_bases.len() > 64 {
             self.old_bases.drain(..32);
         }
@@ -53,8 +52,7 @@ impl Generator {
             57..67 => {
                 let key = self.key();
                 let claim = if self.random.one_in(3) { None } else { self.claim(tables, &key) };
-                let epoch =
-                    if self.random.one_in(3) { None } else { Some(self.epoch(tables, &key)) };
+                let epoch = (!self.random.one_in(3)).then(|| self.epoch(tables, &key));
                 RouteCommand::Unregister(Unregister { key, claim, epoch })
             }
             67..74 => {
@@ -130,11 +128,10 @@ impl Generator {
                     anonymous_reads: self.random.one_in(4).then_some(mode == AccessMode::Open),
                 }
             }
-            _ => AccessChange::SetBrokersKey(
-                self.random
-                    .one_in(2)
-                    .then(|| BrokersKey { access_key: "brokers".into(), secret: vec![1].into() }),
-            ),
+            _ => {
+                let key = BrokersKey { access_key: "brokers".into(), secret: vec![1].into() };
+                AccessChange::SetBrokersKey(self.random.one_in(2).then_some(key))
+            }
         }
     }
 

@@ -2,10 +2,7 @@
 //!
 //! `ROUTES_SEED=n` replays the one sequence that a failure names; `ROUTES_SEQUENCES=n` runs more.
 
-#![expect(
-    clippy::print_stdout,
-    reason = "the tally tells how well the generator reaches everything"
-)]
+#![expect(clippy::print_stdout, reason = "the tally shows what the generator reaches")]
 
 mod generator;
 mod model;
@@ -15,6 +12,8 @@ use std::collections::BTreeMap;
 use generator::{Generator, TOPICS};
 use itertools::{Itertools as _, iproduct};
 use model::{Entry, Model};
+use serde_json::json;
+use signpost_namesrv::routes::command::RouteOutcome::{Refused, Registered};
 use signpost_namesrv::routes::command::{RouteCommand, RouteOutcome};
 use signpost_namesrv::routes::{Admission, Pace, RouteTables, at_once};
 use signpost_testkit::needs::is_long;
@@ -80,10 +79,7 @@ fn run(seed: u64, tally: &mut Tally) {
         assert_eq!(outcome, expected, "{at}");
         assert_eq!(follower.apply(index, command.clone()), expected, "follower, {at}");
         assert_eq!(tables.digest(), follower.digest(), "{at}");
-        let changes_nothing = matches!(
-            outcome,
-            RouteOutcome::Refused(_) | RouteOutcome::Registered { changed: false, .. }
-        );
+        let changes_nothing = matches!(outcome, Refused(_) | Registered { changed: false, .. });
         if changes_nothing {
             assert_eq!(before.digest(), tables.digest(), "changed all the same, {at}");
         }
@@ -149,8 +145,7 @@ fn check_early(
     for topic in TOPICS {
         for tables in [&early.with_topics([topic]), &all] {
             for with_order_conf in [false, true] {
-                let (early, later) =
-                    [tables, after].map(|tables| tables.route(topic, with_order_conf)).into();
+                let [early, later] = [tables, after].map(|it| it.route(topic, with_order_conf));
                 assert_eq!(early, later, "early route of {topic}, {at}");
             }
             let (early, later) = (tables.absent_modified(topic), after.absent_modified(topic));
@@ -238,9 +233,7 @@ fn compare_rows(tables: &RouteTables, model: &Model, at: &str) {
         assert_eq!(fence, Some((*claim, *removed)), "fence of {key:?}, {at}");
     }
     for (topic, with_order_conf) in iproduct!(TOPICS, [false, true]) {
-        let route = tables
-            .route(topic, with_order_conf)
-            .map(|view| (serde_json::to_value(&view).expect("a route is JSON"), view.modified));
+        let route = tables.route(topic, with_order_conf).map(|view| (json!(view), view.modified));
         assert_eq!(route, model.route(topic, with_order_conf), "route of {topic}, {at}");
     }
 }
@@ -252,14 +245,14 @@ fn clusters_of(tables: &RouteTables) -> BTreeMap<String, Vec<String>> {
 
 fn kind(outcome: &RouteOutcome) -> String {
     let kind = match outcome {
-        RouteOutcome::Registered { new_epoch: true, .. } => "begun",
-        RouteOutcome::Registered { changed: true, .. } => "changed",
-        RouteOutcome::Registered { .. } => "retried",
+        Registered { new_epoch: true, .. } => "begun",
+        Registered { changed: true, .. } => "changed",
+        Registered { .. } => "retried",
         RouteOutcome::Unregistered { removed: true } => "unregistered",
         RouteOutcome::Unregistered { removed: false } => "already gone",
         RouteOutcome::Expired => "expired",
         RouteOutcome::Written { .. } => "written",
-        RouteOutcome::Refused(refusal) => {
+        Refused(refusal) => {
             // This is the name of the variant.
             return format!("{refusal:?}").chars().take_while(char::is_ascii_alphabetic).collect();
         }

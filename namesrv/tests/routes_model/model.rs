@@ -127,16 +127,13 @@ impl Model {
             RouteCommand::Patch(patch) => self.patch(patch),
             RouteCommand::Unregister(unregister) => self.unregister(index, unregister),
             RouteCommand::Expire(expire) | RouteCommand::ExpireAt { expire, .. } => {
-                match self.live.get(&expire.key) {
-                    None => Refused(Refusal::NotRegistered),
-                    Some(live) if live.epoch != expire.epoch => {
-                        Refused(Refusal::Moved { epoch: live.epoch })
-                    }
-                    Some(_) => {
-                        self.remove(index, &expire.key, None);
-                        RouteOutcome::Expired
-                    }
+                let live = self.live.get(&expire.key);
+                let Some(live) = live else { return Refused(Refusal::NotRegistered) };
+                if live.epoch != expire.epoch {
+                    return Refused(Refusal::Moved { epoch: live.epoch });
                 }
+                self.remove(index, &expire.key, None);
+                RouteOutcome::Expired
             }
             RouteCommand::SetWritePermission { cluster, broker_name, writable } => {
                 if cluster.as_ref().is_some_and(|of| !self.is_in_cluster(of, broker_name)) {
@@ -224,8 +221,7 @@ impl Model {
         value: Option<&String>,
         if_index: Option<u64>,
     ) -> RouteOutcome {
-        let rows = self.kv.get(namespace);
-        let before = rows.and_then(|rows| rows.get(key)).cloned();
+        let before = self.kv.get(namespace).and_then(|rows| rows.get(key)).cloned();
         let modified = before.as_ref().map_or(0, |(_, modified)| *modified);
         if if_index.is_some_and(|expected| expected != modified) {
             return Refused(Refusal::IndexMismatch { modified });

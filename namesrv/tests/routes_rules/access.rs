@@ -55,8 +55,7 @@ fn a_write_that_was_proposed_before_its_credential_was_removed_changes_nothing()
         assert_eq!(&*log.tables.kv("n", "k").expect("as it was").value, "1");
         set_mode(&mut log, AccessMode::Open);
         assert_eq!(log.apply(by(ops(), put_kv("n", "k", "3"))), WRITTEN);
-        let change = RouteCommand::ChangeAccess(removal);
-        let still = denied(&mut log, ops(), change);
+        let still = denied(&mut log, ops(), RouteCommand::ChangeAccess(removal));
         assert_eq!(still, expected, "access control itself needs an administrator in every mode");
     }
 }
@@ -66,10 +65,8 @@ fn a_broker_is_registered_only_by_whoever_may_speak_for_it() {
     let mut log = enforced();
     let of_a = || credential("broker-a");
     let register = |name: &str| RouteCommand::Register(broker(name, 0, &["T"]));
-    let foreign = |cluster: &str, name: &str| Denial::Broker {
-        cluster: Some(cluster.into()),
-        name: name.into(),
-    };
+    let foreign =
+        |of: &str, name: &str| Denial::Broker { cluster: Some(of.into()), name: name.into() };
     assert!(matches!(log.apply(by(of_a(), register("a"))), RouteOutcome::Registered { .. }));
     assert_eq!(denied(&mut log, of_a(), register("b")), foreign("C", "b"));
     assert_eq!(denied(&mut log, of_a(), unregistration(key("b", 0))), foreign("C", "b"));

@@ -41,10 +41,7 @@ fn a_static_topics_mapping_lives_with_its_queues() {
         mappings: [("T".to_owned(), mapping("a", epoch))].into(),
         ..broker("a", 0, &["T", "U"])
     };
-    let stored = |log: &Log| {
-        let mappings = log.route("T").topic_queue_mapping_by_broker;
-        mappings.get("a").map(|mapping| mapping.epoch)
-    };
+    let stored = |log: &Log| Some(log.route("T").topic_queue_mapping_by_broker.get("a")?.epoch);
     let mut log = Log::of(&with(1, 5));
     log.repeat(&with(1, 5));
     assert_eq!(stored(&log), Some(5));

@@ -59,10 +59,8 @@ impl Log {
         let digest = self.tables.digest();
         let outcome = self.apply(command);
         assert_eq!(self.tables.digest(), digest, "a refusal changed the tables");
-        match outcome {
-            RouteOutcome::Refused(refusal) => refusal,
-            other => panic!("not refused: {other:?}"),
-        }
+        let RouteOutcome::Refused(refusal) = outcome else { panic!("not refused: {outcome:?}") };
+        refusal
     }
 
     pub(crate) fn register_refused(&mut self, register: &Register) -> Refusal {

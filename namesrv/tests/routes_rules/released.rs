@@ -2,7 +2,6 @@
 //! the same tables, digest and all, or an old and a new replica could not stand in one cluster.
 
 use std::io;
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use serde_json::Value;
@@ -13,14 +12,11 @@ use signpost_raft::config::Config;
 use signpost_raft::disk::sled::SledDisk;
 use signpost_raft::network::{Network, NetworkFuture, Stream};
 use signpost_raft::replica::Replica;
-use tokio::net::TcpListener;
 
-fn released() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/routes_rules/released")
-}
+const RELEASED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/routes_rules/released");
 
 fn answer(name: &str) -> String {
-    std::fs::read_to_string(released().join("answers").join(name)).expect("an answer of then")
+    std::fs::read_to_string(format!("{RELEASED}/answers/{name}")).expect("an answer of then")
 }
 
 /// Reaches nobody.
@@ -36,13 +32,13 @@ impl Network for Nowhere {
 async fn opened(node_id: u64) -> (RouteTables, u64) {
     let dir = tempfile::tempdir().expect("a temporary directory");
     for file in ["conf", "db", "synced", "wal-0", "wal-1"] {
-        let stored = released().join(format!("replica-{node_id}")).join(file);
+        let stored = format!("{RELEASED}/replica-{node_id}/{file}");
         std::fs::copy(stored, dir.path().join(file)).expect("copied");
     }
     let disk = Arc::new(SledDisk::open(dir.path(), 1 << 20).expect("it opens"));
     let settings = NodeConfig::new(node_id, "signpost-local");
     let (assembly, machine) = Assembly::new(settings).expect("valid settings");
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+    let (listener, _) = signpost_testkit::listen().await;
     let peers = (1..=3).map(|id| (id, format!("replica-{id}:1"))).collect();
     let config = Config { peers, ..Config::for_tests(node_id, "signpost-local") };
     let replica = Replica::open(config, disk, Arc::new(Nowhere), Box::new(listener), machine);

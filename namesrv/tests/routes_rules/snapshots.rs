@@ -81,9 +81,7 @@ fn a_damaged_snapshot_is_refused_and_leaves_the_tables_alone() {
         ("huge length", vec![vec![255, 255, 255, 255, 0]]),
     ];
     for lost in 1..good.len() {
-        let mut sections = good.clone();
-        sections.remove(lost);
-        damaged.push(("lost section", sections));
+        damaged.push(("lost section", [&good[..lost], &good[lost + 1..]].concat()));
     }
     for section in 0..good.len() {
         for place in (0..good[section].len()).step_by(6_007) {

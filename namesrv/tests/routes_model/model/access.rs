@@ -56,9 +56,7 @@ impl Access {
                     return conflict(AccessConflict::NetworkProvesBrokersOnly { credential });
                 }
                 let label = proof.label();
-                let owner =
-                    before.credentials.iter().find(|(_, of)| of.proofs.contains_key(&label));
-                match owner {
+                match before.credentials.iter().find(|(_, of)| of.proofs.contains_key(&label)) {
                     Some((owner, of)) if owner == credential => {
                         if of.proofs[&label].0 == *proof {
                             return RouteOutcome::Written { changed: 0 };
@@ -130,9 +128,7 @@ impl Model {
         }
         let (name, proof) = match identity {
             Identity::Operator { .. } => return None,
-            Identity::Anonymous => {
-                return Some(Denial::Role { has: AccessRole::Anonymous, needs });
-            }
+            Identity::Anonymous => return Some(Denial::Role { has: AccessRole::Anonymous, needs }),
             Identity::Credential { name, proof } => (&**name, &**proof),
         };
         let entry = self.access.credentials.get(name);

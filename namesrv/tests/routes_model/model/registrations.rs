@@ -99,17 +99,14 @@ impl Model {
                     }
                 }
                 if r.base.is_some() {
-                    return Refused(match live {
-                        Some(live) => Refusal::Moved { epoch: live.epoch },
-                        None => Refusal::NotRegistered,
-                    });
+                    let moved = live.map(|live| Refusal::Moved { epoch: live.epoch });
+                    return Refused(moved.unwrap_or(Refusal::NotRegistered));
                 }
                 if let Some(live) = live {
+                    let is_newer = live.version.state_version > r.data_version.state_version;
                     let stays = match r.protocol {
                         Protocol::Http => !r.takeover,
-                        Protocol::Remoting => {
-                            live.version.state_version > r.data_version.state_version
-                        }
+                        Protocol::Remoting => is_newer,
                     };
                     if stays && live.address != r.address {
                         return Refused(Refusal::LiveElsewhere { address: live.address });
