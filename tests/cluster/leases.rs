@@ -19,10 +19,8 @@ async fn heartbeats_leave_the_log_index_unchanged() {
     /// How often the measurement is begun anew when an election falls into it.
     const TRIES: usize = 10;
     let cluster = Cluster::start(Settings::ttl(TTL)).await;
-    let kept = [
-        keep(cluster.client(), "kept-a", &["topic"]).await,
-        keep(cluster.client(), "kept-b", &["topic"]).await,
-    ];
+    let start = |name| keep(cluster.client(), name, &["topic"]);
+    let kept = [start("kept-a").await, start("kept-b").await];
     let client = cluster.client();
     let by_hand = identity("by-hand");
     let registration = claimed("by-hand", &["topic", "other"], 1, 1);

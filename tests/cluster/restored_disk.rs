@@ -5,12 +5,11 @@ use crate::support::cluster::{Cluster, Settings};
 use crate::support::process::copy_directory;
 
 const KEY: &str = "/v1/kv/ns/key";
+const WARNING: &str = "a replica has lost log entries";
 
 #[tokio::test]
 async fn a_replica_on_an_older_copy_of_its_disk_catches_up_under_the_same_leader() {
-    let settings = Settings::default()
-        .option("election-timeout", "2s..3s")
-        .allow("a replica has lost log entries");
+    let settings = Settings::default().option("election-timeout", "2s..3s").allow(WARNING);
     let cluster = Cluster::start(settings).await;
     let led = cluster.leader().await;
     let [restored, third] = cluster.others(led.0).try_into().expect("two followers");
@@ -38,5 +37,5 @@ async fn a_replica_on_an_older_copy_of_its_disk_catches_up_under_the_same_leader
     cluster.converged().await;
     let now = cluster.leader().await;
     assert_eq!(now, led, "a new leader would have sent it everything in any case");
-    cluster.until_logged(led.0, "a replica has lost log entries").await;
+    cluster.until_logged(led.0, WARNING).await;
 }

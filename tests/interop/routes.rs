@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::future::try_join_all;
 use parking_lot::Mutex;
 use signpost_remoting::body::TopicRouteData;
@@ -29,22 +30,18 @@ pub(crate) fn of<'a>(brokers: impl IntoIterator<Item = &'a Broker>) -> Brokers {
 
 /// The brokers that a name server shows for a topic, and the answer's body; no brokers if it knows no such
 /// topic (code 17).
-async fn route(
-    client: &Client,
-    server: SocketAddr,
-    topic: &str,
-) -> Result<(Brokers, Vec<u8>), String> {
-    let answer = ask(client, server, requests::route(topic)).await?;
+async fn route(client: &Client, at: SocketAddr, topic: &str) -> Result<(Brokers, Bytes), String> {
+    let answer = ask(client, at, requests::route(topic)).await?;
     if answer.code == response::TOPIC_NOT_EXIST {
-        return Ok((Brokers::new(), Vec::new()));
+        return Ok((Brokers::new(), Bytes::new()));
     }
     let answer = success(answer)?;
     let route = TopicRouteData::from_json(&answer.body).map_err(|error| error.to_string())?;
     assert!(route.broker_datas.iter().all(|one| !one.broker_addrs.is_empty()), "{route:?}");
     let brokers = route.broker_datas.iter().flat_map(|one| {
-        one.broker_addrs.iter().map(|(id, at)| (one.broker_name.clone(), *id, at.clone()))
+        one.broker_addrs.iter().map(|(id, address)| (one.broker_name.clone(), *id, address.clone()))
     });
-    Ok((brokers.collect(), answer.body.to_vec()))
+    Ok((brokers.collect(), answer.body))
 }
 
 /// Waits until every name server shows a topic at exactly these brokers, all in the same bytes; no brokers:

@@ -35,6 +35,7 @@ const fn cluster(name: &'static str, says: &'static str) -> Option<Test> {
 /// The test that fails with a bug. `None` stands for a seed of the simulation: `tests/simulation/seeds.rs` says which
 /// checkers count.
 const fn by(bug: Bug) -> Option<Test> {
+    const LATE_WRITES: &str = "late_writes::late_writes_change_nothing";
     match bug {
         Bug::AcknowledgeBeforeSync
         | Bug::InheritedExpiryOvertakes
@@ -81,12 +82,8 @@ const fn by(bug: Bug) -> Option<Test> {
             "expiry_race::a_new_process_that_races_the_expiry_of_the_former_is_never_taken_away",
             "lost after its registration",
         ),
-        Bug::LatePutWins => {
-            cluster("late_writes::late_writes_change_nothing", "superseded: Registered")
-        }
-        Bug::LateUnregisterRemoves => {
-            cluster("late_writes::late_writes_change_nothing", "another registration is meant")
-        }
+        Bug::LatePutWins => cluster(LATE_WRITES, "superseded: Registered"),
+        Bug::LateUnregisterRemoves => cluster(LATE_WRITES, "another registration is meant"),
         Bug::OneClosedConnectionExpires => cluster(
             "closed_connection::who_closes_one_connection_stays_and_who_closes_all_goes",
             "was taken away from replica",

@@ -57,29 +57,21 @@ async fn files_that_are_mixed_up_are_named_and_stay_as_they_are() {
     fs::write(dir.join("gzip"), b"\x1f\x8b\x08\0").expect("written");
 
     let before = (files_in(&dir), files_in(&cluster.data_dir(1)));
-    for (line, code, said) in [
-        (
-            "backup export $FILES/backup --from-backup $FILES/backup --overwrite",
-            1,
-            "never replaces",
-        ),
-        ("backup verify $FILES/export", 1, "`signpost backup import` takes it"),
-        ("backup verify $FILES/gzip", 1, "unpack it"),
-        ("backup import $FILES/backup", 1, "it is a backup"),
-        ("backup import $FILES/kv", 1, "`signpost migrate kv` takes it"),
-        ("migrate kv $FILES/export", 1, "it is an export"),
-        ("backup save - --from-dir $DATA", 64, "stdout"),
-        ("migrate kv-back --out -", 64, "stdout"),
-        ("backup save $FILES/no/backup --from-dir $DATA", 1, "its directory does not exist"),
-        (
-            "backup save $DATA/raft/backup --from-dir $DATA",
-            1,
-            "among the files that it is read from",
-        ),
-        ("backup save $FILES/new --from-dir $DATA/raft", 1, "name the directory that holds it"),
+    for (line, said) in [
+        ("backup export $FILES/backup --from-backup $FILES/backup --overwrite", "never replaces"),
+        ("backup verify $FILES/export", "`signpost backup import` takes it"),
+        ("backup verify $FILES/gzip", "unpack it"),
+        ("backup import $FILES/backup", "it is a backup"),
+        ("backup import $FILES/kv", "`signpost migrate kv` takes it"),
+        ("migrate kv $FILES/export", "it is an export"),
+        ("backup save $FILES/no/backup --from-dir $DATA", "its directory does not exist"),
+        ("backup save $DATA/raft/backup --from-dir $DATA", "among the files that it is read from"),
+        ("backup save $FILES/new --from-dir $DATA/raft", "name the directory that holds it"),
     ] {
-        run(line).await.exits(code, &[said]);
+        run(line).await.exits(1, &[said]);
     }
+    run("backup save - --from-dir $DATA").await.exits(64, &["stdout"]);
+    run("migrate kv-back --out -").await.exits(64, &["stdout"]);
     assert!((files_in(&dir), files_in(&cluster.data_dir(1))) == before);
 }
 

@@ -64,11 +64,8 @@ impl Sides {
 
     /// The same for a request that is made again and again, and does not count.
     pub(crate) async fn peek(&self, wire: &Client, request: RemotingCommand) -> (Answer, Answer) {
-        let (ours, stock) = tokio::join!(
-            wire.invoke(&self.ours, request.clone(), PATIENCE),
-            wire.invoke(&self.stock, request.clone(), PATIENCE),
-        );
-        match (ours, stock) {
+        let ask = async |at: &str| wire.invoke(at, request.clone(), PATIENCE).await;
+        match tokio::join!(ask(&self.ours), ask(&self.stock)) {
             (Ok(ours), Ok(stock)) => (Answer::of(&ours), Answer::of(&stock)),
             (ours, stock) => panic!("no answer to {request:?}\nours: {ours:?}\nstock: {stock:?}"),
         }
@@ -78,10 +75,8 @@ impl Sides {
     pub(crate) async fn tell(&mut self, wire: &Client, mut request: RemotingCommand) {
         request.mark_oneway();
         self.note(&request);
-        let (ours, stock) = tokio::join!(
-            wire.notify(&self.ours, request.clone(), PATIENCE),
-            wire.notify(&self.stock, request, PATIENCE),
-        );
+        let tell = async |at: &str| wire.notify(at, request.clone(), PATIENCE).await;
+        let (ours, stock) = tokio::join!(tell(&self.ours), tell(&self.stock));
         assert!(ours.is_ok() && stock.is_ok(), "not sent: {ours:?}, {stock:?}");
     }
 

@@ -18,10 +18,8 @@ const REFUSED_WITHIN_MS: u64 = 1_000;
 async fn stock_clients_everyday_features_work_or_are_refused_by_name() {
     let Some(mut cluster) = start_cluster(Settings::default()).await else { return };
     let broker = Ours::start(&mut cluster).await;
-    tokio::join!(
-        everything(&cluster, Version::Four, "everyday-four"),
-        everything(&cluster, Version::Five, "everyday-five"),
-    );
+    let run = |version, prefix| everything(&cluster, version, prefix);
+    tokio::join!(run(Version::Four, "everyday-four"), run(Version::Five, "everyday-five"));
     for side in ["four", "five"] {
         let dead = broker.first(&format!("%DLQ%everyday-{side}-ordered-group")).await;
         assert_eq!(dead.body, "poison", "{side}");

@@ -1,5 +1,6 @@
 //! Calls and their outcomes, and a look at everything that can be seen of the topics.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use itertools::iproduct;
@@ -59,13 +60,9 @@ impl Caller<'_> {
 }
 
 /// The queues of a topic in the broker's own table. `None` means that it has no such topic.
-async fn queues(
-    client: &Client,
-    broker: &TestBroker,
-    topic: &str,
-) -> Result<Option<Queues>, String> {
+async fn queues(client: &Client, at: SocketAddr, topic: &str) -> Result<Option<Queues>, String> {
     let asked = command(request::GET_TOPIC_CONFIG, &[("topic", topic), ("lo", "true")]);
-    let answer = ask(client, broker.address, asked).await?;
+    let answer = ask(client, at, asked).await?;
     match answer.code {
         response::TOPIC_NOT_EXIST => Ok(None),
         response::SUCCESS => serde_json::from_slice(&answer.body).map_err(|why| why.to_string()),
@@ -126,7 +123,7 @@ async fn tables(
         view.routes.insert(replica, table);
     }
     for (broker, topic) in iproduct!(brokers, TOPICS) {
-        if let Some(queues) = queues(client, broker, topic).await? {
+        if let Some(queues) = queues(client, broker.address, topic).await? {
             view.brokers.insert((topic.to_owned(), broker.name.clone()), queues);
         }
     }
