@@ -118,12 +118,9 @@ async fn clients_may_move_when_nothing_is_missing_and_back_when_nothing_is_missi
     let (leader, [down, _]) = cluster.roles().await;
     cluster.kill(down);
     let ended = cluster.migrate(&format!("check --from {stock}")).await;
-    ended.says(&[
-        "the stock name servers disagree",
-        &format!("The replica {} was not compared", cluster.remoting(down)),
-        &format!("NAMESRV_ADDR='{}'", cluster.namesrv_addr()),
-    ]);
-    ended.ok();
+    let left_out = format!("The replica {} was not compared", cluster.remoting(down));
+    let advice = format!("NAMESRV_ADDR='{}'", cluster.namesrv_addr());
+    ended.exits(0, &["the stock name servers disagree", &left_out, &advice]);
 
     // What harms nobody on the way in is in the way of those who return to the second.
     let (code, report) = migrate(&cluster, &format!("check --to {stock}")).await;

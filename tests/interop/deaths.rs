@@ -94,16 +94,13 @@ async fn followers_come_and_go(cluster: &Cluster) {
 async fn behind_a_load_balancer_brokers_leave_when_they_are_gone_and_only_then() {
     let Some(mut cluster) = start_cluster(settings()).await else { return };
     let proxy = Proxy::start(&cluster.name_servers()).await;
-    let [mut killed, mut killed_later, mut stopped, mut frozen] = [
-        (Version::Five, "killed"),
-        (Version::Four, "killed-later"),
-        (Version::Five, "stopped"),
-        (Version::Four, "frozen"),
-    ]
-    .map(|(version, name)| {
-        let broker = Broker::prepare(&mut cluster, version, name, 0);
-        broker.with_name_servers(proxy.address.to_string())
-    });
+    let mut prepare = |version, name: &str| {
+        Broker::prepare(&mut cluster, version, name, 0).with_name_servers(proxy.address.to_string())
+    };
+    let mut killed = prepare(Version::Five, "killed");
+    let mut killed_later = prepare(Version::Four, "killed-later");
+    let mut stopped = prepare(Version::Five, "stopped");
+    let mut frozen = prepare(Version::Four, "frozen");
     tokio::join!(killed.run(), killed_later.run(), stopped.run(), frozen.run());
     for broker in [&killed, &killed_later, &stopped, &frozen] {
         cluster.until_routed(&broker.name, true).await;

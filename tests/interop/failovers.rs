@@ -48,10 +48,9 @@ async fn no_send_fails_and_no_live_broker_leaves() {
         Clients::start_pair(version, options, &cluster.directory(name)).await
     };
     let own = list(&servers);
-    let (mut new, mut old) = tokio::join!(
-        start(Version::Five, &own, "new"),
-        start(Version::Four, &address_server, "old")
-    );
+    let new = start(Version::Five, &own, "new");
+    let old = start(Version::Four, &address_server, "old");
+    let (mut new, mut old) = tokio::join!(new, old);
     let all = of([&five, &slave, &four]);
     shown(&servers, TOPIC, &all, PATIENCE).await;
     cluster.note_committed().await;
@@ -93,9 +92,8 @@ async fn topic_changes_reach(cluster: &Cluster, client: &Client, brokers: [&Brok
     for broker in brokers {
         cluster.until_routed(&broker.name, true).await;
     }
-    for (line, is_there) in
-        [("create by-signpost --brokers broker-5,broker-4", true), ("delete by-signpost", false)]
-    {
+    let create = "create by-signpost --brokers broker-5,broker-4";
+    for (line, is_there) in [(create, true), ("delete by-signpost", false)] {
         cluster.signpost(&format!("topic {line}")).await.ok();
         for broker in brokers {
             let table = || fetch(client, broker.address, request::GET_ALL_TOPIC_CONFIG);

@@ -46,10 +46,8 @@ async fn an_installation_under_load_moves_in_and_back_and_loses_nothing() {
     let both = format!("{old};{new}");
 
     let homes = ["old-5", "old-4"].map(|name| cluster.directory(name));
-    let (name_servers, mut mqadmin) = tokio::join!(
-        start_name_servers(addresses, &homes),
-        Mqadmin::start(&cluster, Version::Five, "mqadmin", &[])
-    );
+    let tool = Mqadmin::start(&cluster, Version::Five, "mqadmin", &[]);
+    let (name_servers, mut mqadmin) = tokio::join!(start_name_servers(addresses, &homes), tool);
     mqadmin.name_servers.clone_from(&old);
     let mut five = Broker::prepare(&mut cluster, Version::Five, "broker-5", 0)
         .with("updateNameServerAddrPeriod", 1000)
@@ -172,10 +170,8 @@ impl Applications {
         let start = async |version: Version| {
             let name = format!("app-{version}").replace('.', "-");
             let instance = format!("{name}-{generation}");
-            let options = PairOptions {
-                instance: Some(&instance),
-                ..PairOptions::new(name_servers, TOPIC, &name)
-            };
+            let usual = PairOptions::new(name_servers, TOPIC, &name);
+            let options = PairOptions { instance: Some(&instance), ..usual };
             Clients::start_pair(version, options, &cluster.directory(&instance)).await
         };
         let mut started: [Clients; 2] = tokio::join!(start(VERSIONS[0]), start(VERSIONS[1])).into();

@@ -136,10 +136,8 @@ async fn logs_are_equal_after_each_has_been_the_master_and_has_cut_its_tail() {
     stock.run().await;
     led_by(&cluster, ours.address, 2).await;
     tell("the stock slave is in sync");
-    tokio::join!(
-        load(&client, ours.address),
-        has_tables(&client, ours.address, stock.address, "of-ours", 1)
-    );
+    let tables = has_tables(&client, ours.address, stock.address, "of-ours", 1);
+    tokio::join!(load(&client, ours.address), tables);
     equal_logs(&ours.data_dir, &stock_store).await;
     tell("it has our log and tables");
 
@@ -157,10 +155,8 @@ async fn logs_are_equal_after_each_has_been_the_master_and_has_cut_its_tail() {
     led_by(&cluster, stock.address, 2).await;
     ours.process().says("cut the part of the log").await;
     tell("our slave has cut its tail, and is in sync");
-    tokio::join!(
-        load(&client, stock.address),
-        has_tables(&client, stock.address, ours.address, "of-stock", 2)
-    );
+    let tables = has_tables(&client, stock.address, ours.address, "of-stock", 2);
+    tokio::join!(load(&client, stock.address), tables);
     equal_logs(&ours.data_dir, &stock_store).await;
     tell("it has the stock log and tables");
     let mut tool = Mqadmin::start(&cluster, Version::Five, "mqadmin", &[]).await;

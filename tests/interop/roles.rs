@@ -107,9 +107,8 @@ async fn replicas_and_a_stock_name_server_list_the_same_addresses() {
                 for RoleGroup { name, addresses, history, .. } in &groups {
                     let listed = info["brokerAddrTable"][name].get("brokerAddrs");
                     if *listed.unwrap_or(&json!({})) != json!(addresses) {
-                        return Err(format!(
-                            "{server}: {listed:?}, not {addresses:?}: {history:?}"
-                        ));
+                        let why = format!("{server}: {listed:?}, not {addresses:?}: {history:?}");
+                        return Err(why);
                     }
                 }
                 Ok(())

@@ -108,10 +108,8 @@ async fn brokers(cluster: &Cluster, certificates: &Certificates) -> (LeaseKeeper
     let add = format!("add brokers --role broker --brokers {CLUSTER}/* --mint signing-key");
     let file = cluster.mint("signing-key", &add).await;
     cluster.access("rotate brokers --certificate-name leased.broker.signpost").await.ok();
-    let registration = Registration {
-        lease_ttl_ms: Some(LEASE.as_millis() as u64),
-        ..registration("leased", &["leased"])
-    };
+    let lease_ttl_ms = Some(LEASE.as_millis() as u64);
+    let registration = Registration { lease_ttl_ms, ..registration("leased", &["leased"]) };
     let client = cluster.encrypted_client(&dir);
     (keep_as(client, "leased", registration).await, certificates.signing_client(&file))
 }

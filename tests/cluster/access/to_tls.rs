@@ -53,9 +53,8 @@ async fn a_cluster_goes_from_plain_text_to_tls_alone_replica_by_replica() {
     assert!(refused.to_string().contains("TLS"), "{refused}");
     let broker = ScriptedBroker::start("plain", &[]).await;
     for id in cluster.ids() {
-        let refusal = done(&client(), cluster.remoting(id), broker.described(0).registration())
-            .await
-            .unwrap_err();
+        let registration = broker.described(0).registration();
+        let refusal = done(&client(), cluster.remoting(id), registration).await.unwrap_err();
         assert!(refusal.starts_with("code 16: ") && refusal.contains("TLS"), "{refusal}");
         // Probes and stock clients that look for name servers know no TLS.
         for path in ["/livez", "/readyz", "/metrics", "/rocketmq/nsaddr"] {

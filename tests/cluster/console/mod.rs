@@ -151,9 +151,8 @@ impl Scene {
         browser.tab_to("Reason", &format!("a <xss> disk{ENTER}")).await;
         browser.inspect("drain", &["For 1 h producers will send nothing to broker-a"]).await;
         browser.click("Drain it").await;
-        browser
-            .inspect("brokers", &["broker-a is drained", "a <xss> disk", ODD_BROKER, "s / 10 min"])
-            .await;
+        let drained = ["broker-a is drained", "a <xss> disk", ODD_BROKER, "s / 10 min"];
+        browser.inspect("brokers", &drained).await;
         assert_eq!(self.route("orders").await["queueDatas"][0]["perm"], 4);
         browser.click("End drain broker-a").await;
         browser.inspect("end-drain", &["Producers will send to broker-a again"]).await;
@@ -170,9 +169,8 @@ impl Scene {
         browser.click("Delete").await;
         browser.inspect("delete", &["will lose its route", "cannot be undone"]).await;
         browser.click("Delete the topic").await;
-        browser
-            .shows(&[&format!("{ODD_TOPIC} is deleted"), &format!("Not yet on {ODD_BROKER}")])
-            .await;
+        let pending = format!("Not yet on {ODD_BROKER}");
+        browser.shows(&[&format!("{ODD_TOPIC} is deleted"), &pending]).await;
         let at = self.at;
         let by = format!("the operator of replica {at} from 127.0.0.1 POST /console/delete-topic");
         browser.click("History").await;
@@ -198,9 +196,8 @@ impl Scene {
     async fn transfers_the_leadership_and_sees_a_replica_die(&self) {
         let browser = &self.browser;
         browser.click("Cluster").await;
-        browser
-            .inspect("cluster", &["Healthy", "leader", "equal", "iB", "Changes in the last hour"])
-            .await;
+        let healthy = ["Healthy", "leader", "equal", "iB", "Changes in the last hour"];
+        browser.inspect("cluster", &healthy).await;
         browser.click(&format!("Make leader {}", self.at)).await;
         browser.inspect("transfer", &[&format!("Replica {} will lead instead", self.at)]).await;
         browser.click("Transfer it").await;

@@ -40,9 +40,8 @@ async fn a_file_is_checked_before_anything_is_written_and_may_be_given_twice() {
     assert_eq!(values(&ours, ORDER).await, json!({}));
     assert_eq!(values(&ours, "größe/x").await, json!({"taken": "ours"}));
 
-    for (options, written, taken) in
-        [("--keep-existing", 4, "ours"), ("--overwrite", 1, "theirs"), ("", 0, "theirs")]
-    {
+    let cases = [("--keep-existing", 4, "ours"), ("--overwrite", 1, "theirs"), ("", 0, "theirs")];
+    for (options, written, taken) in cases {
         let (code, told) = migrate(&cluster, &kv(options)).await;
         assert_eq!((code, &told["written"]), (0, &json!(written)), "{options}");
         assert_eq!(values(&ours, "größe/x").await["taken"], taken, "{options}");

@@ -26,11 +26,9 @@ async fn what_is_named_is_served_and_what_is_served_is_documented() {
     }
 
     // The documentation names a histogram without the endings of its series.
-    let metrics: BTreeSet<String> = served
-        .lines()
-        .filter_map(|line| line.strip_prefix("# TYPE ")?.split_once(' '))
-        .map(|(name, kind)| format!("{name}{}", if kind == "counter" { "_total" } else { "" }))
-        .collect();
+    let types = served.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split_once(' '));
+    let ending = |kind: &str| if kind == "counter" { "_total" } else { "" };
+    let metrics = BTreeSet::from_iter(types.map(|(name, kind)| format!("{name}{}", ending(kind))));
     let documented = names(read("docs/METRICS.md").lines());
     let unknown: Vec<_> = documented.difference(&metrics).collect();
     assert!(unknown.is_empty(), "docs/METRICS.md names what nobody serves: {unknown:?}");

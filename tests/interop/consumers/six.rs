@@ -118,11 +118,8 @@ impl Stage<'_> {
 
     async fn play(&self, journals: &mut [Journal; 2]) -> impl Sized + use<> {
         let mut commands = self.commands();
-        let (mut killed, mut frozen, in_process) = tokio::join!(
-            self.stock_member("java-1"),
-            self.stock_member("java-2"),
-            self.members_in_process()
-        );
+        let (one, two) = (self.stock_member("java-1"), self.stock_member("java-2"));
+        let (mut killed, mut frozen, ours) = tokio::join!(one, two, self.members_in_process());
         for journal in &mut *journals {
             self.shared_with(journal, &["java-1", "java-2", COMMAND]).await;
         }
@@ -156,7 +153,7 @@ impl Stage<'_> {
         for journal in journals {
             self.shared_with(journal, &["java-2", "java-3", COMMAND]).await;
         }
-        (frozen, added, commands, in_process)
+        (frozen, added, commands, ours)
     }
 }
 

@@ -84,9 +84,8 @@ async fn script(controller: SocketAddr, mqadmin: &mut Mqadmin) -> Vec<String> {
 
     let at = controller.to_string();
     // The first calls of a JVM load classes, and may take longer than mqadmin waits.
-    mqadmin
-        .until(&["getSyncStateSet", "-b", NAME, "-a", &at], |said| said.out.contains(NAME))
-        .await;
+    let warm_up = ["getSyncStateSet", "-b", NAME, "-a", &at];
+    mqadmin.until(&warm_up, |said| said.out.contains(NAME)).await;
     for words in [
         &["getSyncStateSet", "-b", NAME][..],
         &["electMaster", "-b", "3", "-bn", NAME, "-c", CLUSTER],

@@ -121,10 +121,8 @@ pub(crate) const INTENDED: &[Difference] = &[
         "some read every field that is there, and `enableActingMaster` came with 5.0; before 4.9 \
          `topicSysFlag` was spelt `topicSynFlag`",
         |request, ours, stock| {
-            let asked = matches!(
-                request.code,
-                request::GET_ROUTEINFO_BY_TOPIC | request::GET_BROKER_CLUSTER_INFO
-            );
+            let asked = request.code == request::GET_ROUTEINFO_BY_TOPIC
+                || request.code == request::GET_BROKER_CLUSTER_INFO;
             let is_former = asked && request.version < STANDARD_JSON_VERSION;
             let is_false = |value: &Value| *value == false;
             is_former

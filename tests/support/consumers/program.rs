@@ -133,10 +133,8 @@ async fn tags_batches_and_compression(mq: &Client) {
     let got = next(&mut consumer).await;
     assert!(got.record().body.len() < large.len(), "it is stored compressed");
     assert_eq!((got.text().expect("text"), got.id()), (large, sent.message_id));
-    assert_eq!(
-        (got.tag(), got.keys().next(), got.property("p")),
-        (Some("Aa"), Some("k"), Some("v"))
-    );
+    let properties = (got.tag(), got.keys().next(), got.property("p"));
+    assert_eq!(properties, (Some("Aa"), Some("k"), Some("v")));
     got.ack();
     gets(&mut consumer, &["batched", "last"]).await;
     let (groups, _) = mq.consumer_groups(Some("tags")).await.expect("a list");

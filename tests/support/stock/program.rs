@@ -23,13 +23,9 @@ impl Program {
     /// Starts it, its stderr in the file `log`, and waits for its first line.
     pub(crate) async fn start(command: Command, log: &Path) -> Self {
         let errors = File::create(log).expect("a log file");
-        let mut child = tokio::process::Command::from(command)
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(errors)
-            .kill_on_drop(true)
-            .spawn()
-            .expect("java starts");
+        let mut command = tokio::process::Command::from(command);
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(errors);
+        let mut child = command.kill_on_drop(true).spawn().expect("java starts");
         let stdin = child.stdin.take().expect("it is piped");
         let stdout = BufReader::new(child.stdout.take().expect("it is piped")).lines();
         let mut program = Self { stdin, stdout, log: log.to_owned(), child };
