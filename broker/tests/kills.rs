@@ -91,18 +91,15 @@ fn judge(data: &Path, acknowledged: &Acknowledged) {
 
     // The decoder compares each body with its checksum, the commit marks all the rest.
     let stored = read_all(data, log_id).unwrap();
-    let mut next_offsets = BTreeMap::new();
+    let (mut next_offsets, mut places) = (BTreeMap::new(), BTreeMap::new());
     for message in &stored {
         let next = next_offsets.entry((&message.topic, message.queue_id)).or_insert(0);
         assert_eq!(message.queue_offset, *next, "offsets go on after a kill, without gaps");
         *next += 1;
+        places.insert(&message.body[..], (message.queue_id, message.queue_offset));
     }
-    let stored: BTreeMap<&[u8], (i32, i64)> = stored
-        .iter()
-        .map(|message| (&message.body[..], (message.queue_id, message.queue_offset)))
-        .collect();
     for (body, placed) in acknowledged {
-        assert_eq!(stored.get(body.as_bytes()), Some(placed), "acknowledged and lost: {body:.40}");
+        assert_eq!(places.get(body.as_bytes()), Some(placed), "acknowledged and lost: {body:.40}");
     }
 }
 

@@ -7,7 +7,7 @@ use signpost_remoting::RemotingCommand;
 use signpost_remoting::body::consumers::ConsumerIds;
 use signpost_testkit::requests::command;
 
-use crate::support::{Peer, Stage, Tables, soon, text};
+use crate::support::{Peer, Stage, Tables, assert_code, soon, text};
 
 async fn ids(consumer: &Peer) -> Vec<String> {
     let answer = consumer.show(38, &[("consumerGroup", &consumer.group)]).await;
@@ -34,8 +34,7 @@ async fn members_are_told_when_others_come_leave_and_break_off() {
     one.subscribe(&[("T", "*"), ("U", "*")]).await;
     one.until_pushed(3).await;
 
-    let left = two.call(35, &[("clientID", "c2"), ("consumerGroup", "g")]).await;
-    assert_eq!(left.code, 0);
+    assert_code(&two.call(35, &[("clientID", "c2"), ("consumerGroup", "g")]).await, 0);
     one.until_pushed(4).await;
     assert_eq!(ids(&one).await, ["c1"]);
     let three = stage.member("g", "c3", &["T", "U"]).await;
@@ -131,7 +130,6 @@ async fn a_filter_that_nobody_evaluates_is_refused_when_it_is_asked_for() {
         let body = format!(
             r#"{{"clientId":"c","group":"g","subscriptionData":{{"topic":"T","subString":"a > 1","expressionType":"{kind}"}}}}"#
         );
-        let answer = consumer.post(46, body).await;
-        assert_eq!(answer.code, code, "{answer:?}");
+        assert_code(&consumer.post(46, body).await, code);
     }
 }

@@ -22,12 +22,10 @@ async fn sends_beyond_the_bound_are_busy_and_what_was_acknowledged_is_there() {
     let mut acknowledged = BTreeSet::new();
     let mut busy = 0;
     for round in 0..50 {
-        let sends = (0..200).map(|number| {
-            let body = format!("{round}/{number}/{}", "x".repeat(15_000));
-            let producer = &producer;
-            async move { (producer.send("T", 0, &body).await, body) }
-        });
-        for (answer, body) in join_all(sends).await {
+        let body = |number| format!("{round}/{number}/{}", "x".repeat(15_000));
+        let bodies: Vec<String> = (0..200).map(body).collect();
+        let answers = join_all(bodies.iter().map(|body| producer.send("T", 0, body))).await;
+        for (answer, body) in answers.into_iter().zip(bodies) {
             match answer.code {
                 response::SUCCESS => assert!(acknowledged.insert(bytes::Bytes::from(body))),
                 response::SYSTEM_BUSY => busy += 1,

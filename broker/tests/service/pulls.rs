@@ -133,8 +133,7 @@ async fn refusals() {
     for queue in [-1, 4] {
         assert_eq!(consumer.pull("T", queue, 0).await.code, 1, "queue {queue}");
     }
-    let mut newer = consumer.pull_header("T", 0, 0);
-    newer.sub_version = 8;
+    let newer = PullHeader { sub_version: 8, ..consumer.pull_header("T", 0, 0) };
     assert_eq!(consumer.pull_as(&newer).await.code, 25);
     assert_eq!(consumer.pull("BenchmarkTest", 0, 0).await.code, 24, "not subscribed");
     assert_eq!(consumer.call(17, &topic_fields("W", "1", "2")).await.code, 0);

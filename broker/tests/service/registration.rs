@@ -16,7 +16,7 @@ use signpost_testkit::wait::{PATIENCE, until_seen, until_true};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::support::{Names, Peer, SOON, Stage, config, know, start};
+use crate::support::{Names, Peer, SOON, Stage, assert_code, config, know, start};
 
 #[tokio::test]
 async fn it_registers_once_renews_patches_and_unregisters() {
@@ -91,8 +91,7 @@ async fn without_any_name_replica_it_serves_what_it_knows_and_registers_when_one
     let broker = start(&config(&format!("http://{address}"), directory.path(), &[])).await;
     let producer = Peer::new(&broker, "g", "p");
     producer.store("Known", 0, &["x"]).await;
-    let refused = producer.send("Fresh", 0, "x").await;
-    assert_eq!(refused.code, response::SERVICE_NOT_AVAILABLE, "{refused:?}");
+    assert_code(&producer.send("Fresh", 0, "x").await, response::SERVICE_NOT_AVAILABLE);
     let names = Names::start_on(port.listen(128).unwrap());
     let send = || async { Ok::<_, ()>(producer.send("Fresh", 0, "x").await) };
     until_seen("a new topic is taken", send, |answer| answer.code == 0).await;

@@ -5,7 +5,7 @@ use std::path::Path;
 use signpost_remoting::message::{StoredMessage, properties};
 use signpost_testkit::requests::send;
 
-use crate::support::{Peer, Stage, header_with, soon, text};
+use crate::support::{Peer, Stage, assert_code, header_with, soon, text};
 
 /// Short delays: those of the levels 1 and 2, then those of the first two retries.
 const SHORT: &str = "--delay-levels=100ms,400ms,20ms,20ms";
@@ -101,9 +101,8 @@ async fn retention_waits_for_messages_that_became_due_while_the_broker_was_stopp
 
 #[tokio::test]
 async fn a_delayed_message_that_fits_no_segment_waits_for_larger_ones() {
-    let stage =
-        Stage::start(&["--delay-levels=1h,1h", "--message-size-max=256KiB", "--segment-size=1MiB"])
-            .await;
+    let options = ["--delay-levels=1h,1h", "--message-size-max=256KiB", "--segment-size=1MiB"];
+    let stage = Stage::start(&options).await;
     stage.producer().store_delayed("T", 0, "1", &"x".repeat(200_000)).await;
     stage.producer().store_delayed("T", 0, "2", "another level").await;
     let stage = stage.restart(&["--delay-levels=1ms"]).await;
@@ -123,8 +122,7 @@ async fn send_back(consumer: &Peer, message: &StoredMessage, more: &[(&str, &str
         ("unitMode", "false"),
         ("maxReconsumeTimes", "2"),
     ];
-    let answer = consumer.call(36, &[&fields[..], more].concat()).await;
-    assert_eq!(answer.code, 0, "{answer:?}");
+    assert_code(&consumer.call(36, &[&fields[..], more].concat()).await, 0);
 }
 
 #[tokio::test]

@@ -6,13 +6,13 @@ use std::path::PathBuf;
 use axum::http::Method;
 use futures_util::future::join_all;
 use serde_json::json;
+use signpost_remoting::response::{self, SERVICE_NOT_AVAILABLE, TOPIC_NOT_EXIST};
 use signpost_remoting::send::SendHeader;
-use signpost_remoting::{RemotingCommand, response};
 use signpost_testkit::assert_contains;
 use signpost_testkit::requests::{command, frames, send};
 use signpost_testkit::wait::{until_seen, until_true};
 
-use crate::support::{Names, Stage, Tables, header, soon, topic_fields};
+use crate::support::{Names, Stage, Tables, assert_code, header, soon, topic_fields};
 
 /// The pending changes of a name cluster that has deleted the topic `T` at index 5.
 const DELETE_T: &str = r#"{"values":{"T":"{\"broker-a\":{\"delete\":5,\"away\":true}}"}}"#;
@@ -80,7 +80,7 @@ async fn a_change_that_arrives_late_changes_nothing() {
     assert_eq!(consumer.pull("T", 3, 0).await.bodies(), ["kept"]);
     // That of a tool, which has no place in the log, is carried out whenever it comes.
     assert_eq!(consumer.call(215, &[("topic", "T")]).await.code, 0);
-    assert_eq!(consumer.pull("T", 3, 0).await.code, response::TOPIC_NOT_EXIST);
+    assert_eq!(consumer.pull("T", 3, 0).await.code, TOPIC_NOT_EXIST);
 }
 
 #[tokio::test]
@@ -94,7 +94,7 @@ async fn without_automatic_creation_only_operators_create_topics() {
         let topic = format!("made-by-{default}");
         let header = SendHeader { default_topic: default.to_owned(), ..header(&topic, 0) };
         let answer = producer.ask(send(&header, "x")).await;
-        assert_eq!(answer.code, response::TOPIC_NOT_EXIST, "{default}: {answer:?}");
+        assert_eq!(answer.code, TOPIC_NOT_EXIST, "{default}: {answer:?}");
     }
     // What consumer groups need is created all the same.
     producer.store("%RETRY%g", 0, &["x"]).await;
@@ -117,7 +117,7 @@ async fn queues_beyond_the_known_ones_are_asked_for_before_a_message_is_refused(
     for queues in [8, 12, 16] {
         stage.names.set_route("T", &route(queues, 6));
         let sends = (0..queues).rev().map(|queue| producer.send("T", queue, "x"));
-        let answers: Vec<RemotingCommand> = join_all(sends).await;
+        let answers = join_all(sends).await;
         let refused: Vec<_> = answers.iter().filter(|answer| answer.code != 0).collect();
         assert!(refused.is_empty(), "{queues}: {refused:?}");
     }
@@ -143,16 +143,12 @@ async fn a_send_to_a_former_queue_does_not_undo_an_operator_s_change() {
     let operator = stage.client("c");
     assert_eq!(operator.call(17, &topic_fields("T", "8", "6")).await.code, 0);
     stage.producer().store("T", 7, &["x"]).await;
-    let has_queues = |queues| {
-        move |tables: &Tables| {
-            tables.topics().get("T").is_some_and(|topic| topic.write_queue_nums == queues)
-        }
-    };
-    stage.names.until("eight queues are registered", has_queues(8)).await;
+    let queues = |tables: &Tables| tables.topics().get("T").map(|topic| topic.write_queue_nums);
+    stage.names.until("eight queues are registered", |tables| queues(tables) == Some(8)).await;
     // Once the name cluster has heard of the change, its own later ones count again.
     stage.names.set_route("T", &route(12, 6));
     stage.producer().store("T", 11, &["x"]).await;
-    stage.names.until("twelve queues are registered", has_queues(12)).await;
+    stage.names.until("twelve queues are registered", |tables| queues(tables) == Some(12)).await;
     stage.names.tables().put_route("T", None);
     stage.names.tables().is_read_only = true;
     assert_eq!(operator.call(17, &topic_fields("T", "4", "6")).await.code, 0);
@@ -162,16 +158,14 @@ async fn a_send_to_a_former_queue_does_not_undo_an_operator_s_change() {
     assert_eq!(stage.producer().send("T", 7, "x").await.code, response::SYSTEM_ERROR);
     stage.producer().store("T", 3, &["x"]).await;
     stage.names.tables().is_read_only = false;
-    stage.names.until("four queues are registered", has_queues(4)).await;
+    stage.names.until("four queues are registered", |tables| queues(tables) == Some(4)).await;
     assert_eq!(stage.producer().send("T", 7, "x").await.code, response::SYSTEM_ERROR);
 }
 
 /// While the name cluster has not heard of a deletion, it answers with the topic.
 #[tokio::test]
 async fn a_send_does_not_bring_back_a_topic_that_an_operator_has_deleted() {
-    for (creates, code) in
-        [(false, response::TOPIC_NOT_EXIST), (true, response::SERVICE_NOT_AVAILABLE)]
-    {
+    for (creates, code) in [(false, TOPIC_NOT_EXIST), (true, SERVICE_NOT_AVAILABLE)] {
         let stage = Stage::start(&[&format!("--auto-create-topics={creates}")]).await;
         let operator = stage.client("c");
         assert_eq!(operator.call(17, &topic_fields("T", "2", "6")).await.code, 0);
@@ -193,7 +187,7 @@ async fn a_message_for_a_new_topic_waits_until_the_name_cluster_has_it() {
     // It never says that it has the topic.
     stage.names.set_route("T", r#"{"queueDatas":[]}"#);
     let refused = producer.send("T", 0, "x").await;
-    assert_eq!(refused.code, response::SERVICE_NOT_AVAILABLE, "{refused:?}");
+    assert_code(&refused, SERVICE_NOT_AVAILABLE);
     assert_contains(&refused.remark.unwrap(), &["nobody would find the message"]);
     stage.names.tables().put_route("T", None);
     producer.store("T", 0, &["x"]).await;
@@ -217,11 +211,11 @@ async fn a_topic_that_was_deleted_while_the_broker_was_away_takes_no_message() {
     names.tables().pending_topics = Some(DELETE_T.to_owned());
     let stage = Stage::start_knowing(names, &["T", "U"], &["--auto-create-topics=false"]).await;
     let producer = stage.producer();
-    assert_eq!(producer.send("T", 0, "would be deleted").await.code, response::TOPIC_NOT_EXIST);
+    assert_eq!(producer.send("T", 0, "would be deleted").await.code, TOPIC_NOT_EXIST);
     producer.store("U", 0, &["stays"]).await;
     let is_gone = |tables: &Tables| !tables.topics().contains_key("T");
     stage.names.until("the topic has left the routes", is_gone).await;
-    assert_eq!(producer.send("T", 0, "by an old route").await.code, response::TOPIC_NOT_EXIST);
+    assert_eq!(producer.send("T", 0, "by an old route").await.code, TOPIC_NOT_EXIST);
 }
 
 #[tokio::test]
@@ -238,10 +232,9 @@ async fn a_registered_broker_takes_no_message_before_it_knows_which_topics_were_
     };
     until_true("it has asked for changes", has_asked).await;
     let producer = stage.producer();
-    let refused = producer.send("T", 0, "would be deleted").await;
-    assert_eq!(refused.code, response::SERVICE_NOT_AVAILABLE, "{refused:?}");
+    assert_code(&producer.send("T", 0, "would be deleted").await, SERVICE_NOT_AVAILABLE);
     stage.names.tables().fails_key_reads = false;
-    assert_eq!(producer.send("T", 0, "is deleted").await.code, response::TOPIC_NOT_EXIST);
+    assert_eq!(producer.send("T", 0, "is deleted").await.code, TOPIC_NOT_EXIST);
     producer.store("U", 0, &["stays"]).await;
 }
 
@@ -255,8 +248,7 @@ async fn failing_to_delete() -> (Stage, PathBuf) {
     stage.names.tables().pending_topics = Some(DELETE_T.to_owned());
     let is_gone = |tables: &Tables| !tables.topics().contains_key("T");
     stage.names.until("the deletion has begun", is_gone).await;
-    let refused = stage.producer().send("T", 0, "would be deleted").await;
-    assert_eq!(refused.code, response::SERVICE_NOT_AVAILABLE, "{refused:?}");
+    assert_code(&stage.producer().send("T", 0, "would be deleted").await, SERVICE_NOT_AVAILABLE);
     (stage, obstacle)
 }
 
@@ -277,7 +269,7 @@ async fn a_topic_whose_deletion_has_failed_or_is_pending_takes_no_message() {
     until_polled_twice(&stage).await;
     let (client, fields) = (stage.producer(), topic_fields("T", "4", "6"));
     let (sent, created) = tokio::join!(client.send("T", 0, "early"), client.call(17, &fields));
-    assert_eq!([sent.code, created.code], [response::SERVICE_NOT_AVAILABLE; 2]);
+    assert_eq!([sent.code, created.code], [SERVICE_NOT_AVAILABLE; 2]);
     stage.names.tables().pending_topics = None;
     until_created_anew(&stage).await;
 }
@@ -291,8 +283,8 @@ async fn retries_and_dead_letters_wait_for_a_pending_deletion_of_their_topic() {
         let consumer = stage.consumer(&["T"]).await;
         let offset = consumer.first("T", 0, 0).await.physical_offset.to_string();
         let fields = [("offset", &*offset), ("group", "g"), ("delayLevel", level)];
-        assert_eq!(consumer.call(36, &fields).await.code, response::SERVICE_NOT_AVAILABLE);
-        assert_eq!(consumer.call(351, &[("topic", topic)]).await.code, response::TOPIC_NOT_EXIST);
+        assert_eq!(consumer.call(36, &fields).await.code, SERVICE_NOT_AVAILABLE);
+        assert_eq!(consumer.call(351, &[("topic", topic)]).await.code, TOPIC_NOT_EXIST);
     }
 }
 
@@ -308,8 +300,7 @@ async fn a_failed_deletion_that_is_not_listed_yet_blocks_the_topic_until_a_later
     // A late request for an earlier deletion does not end this one.
     assert_eq!(operator.call(215, &at("2", &[("topic", "T")])).await.code, 0);
     until_polled_twice(&stage).await;
-    let refused = stage.producer().send("T", 0, "would be deleted").await;
-    assert_eq!(refused.code, response::SERVICE_NOT_AVAILABLE, "{refused:?}");
+    assert_code(&stage.producer().send("T", 0, "would be deleted").await, SERVICE_NOT_AVAILABLE);
     assert_eq!(operator.call(17, &at("7", &topic_fields("T", "4", "6"))).await.code, 0);
     stage.producer().store("T", 0, &["new"]).await;
 }
@@ -338,7 +329,7 @@ async fn requests_and_pending_changes_have_the_limits_of_the_name_cluster() {
     let put = r#"put\":{\"index\":5,\"queues\":{\"readQueueNums\":65536}}"#;
     stage.names.tables().pending_topics = Some(DELETE_T.replace(r#"delete\":5"#, put));
     until_polled_twice(&stage).await;
-    assert_eq!(operator.call(351, &[("topic", "T")]).await.code, response::TOPIC_NOT_EXIST);
+    assert_eq!(operator.call(351, &[("topic", "T")]).await.code, TOPIC_NOT_EXIST);
 }
 
 /// Waits until one whole round of asking for pending changes has passed.

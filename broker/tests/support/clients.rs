@@ -31,9 +31,14 @@ pub fn header_with(topic: &str, queue_id: i32, key: &str, value: &str) -> SendHe
     header
 }
 
+#[track_caller]
+pub fn assert_code(answer: &RemotingCommand, code: i32) {
+    assert_eq!(answer.code, code, "{answer:?}");
+}
+
 /// The body of an answer that says success.
 pub fn text(answer: &RemotingCommand) -> String {
-    assert_eq!(answer.code, 0, "{answer:?}");
+    assert_code(answer, 0);
     String::from_utf8(answer.body.to_vec()).unwrap()
 }
 
@@ -100,8 +105,7 @@ impl Peer {
     /// Sends messages that the broker must acknowledge.
     pub async fn store(&self, topic: &str, queue_id: i32, bodies: &[&str]) {
         for body in bodies {
-            let answer = self.send(topic, queue_id, body).await;
-            assert_eq!(answer.code, 0, "{answer:?}");
+            assert_code(&self.send(topic, queue_id, body).await, 0);
         }
     }
 
@@ -109,7 +113,7 @@ impl Peer {
     pub async fn store_delayed(&self, topic: &str, queue_id: i32, level: &str, body: &str) {
         let header = header_with(topic, queue_id, properties::DELAY, level);
         let answer = self.ask(send(&header, body.to_owned())).await;
-        assert_eq!(answer.code, 0, "{answer:?}");
+        assert_code(&answer, 0);
         assert_eq!(SendResponse::from_ext(&answer.ext).unwrap().queue_id, queue_id);
     }
 
@@ -159,13 +163,9 @@ impl Peer {
             subscription_data_set: topics.iter().map(subscription).collect(),
             ..ConsumerData::default()
         };
-        let beat = Heartbeat {
-            client_id: self.id.clone(),
-            consumer_data_set: vec![data],
-            ..Heartbeat::default()
-        };
-        let answer = self.post(34, beat.to_json()).await;
-        assert_eq!(answer.code, 0, "{answer:?}");
+        let (client_id, consumer_data_set) = (self.id.clone(), vec![data]);
+        let beat = Heartbeat { client_id, consumer_data_set, ..Heartbeat::default() };
+        assert_code(&self.post(34, beat.to_json()).await, 0);
     }
 
     /// Asks for queues of a topic for this member alone (41), or gives them back (42).

@@ -13,7 +13,7 @@ use signpost_remoting::message::StoredMessage;
 use signpost_testkit::wait::until_within;
 use tempfile::TempDir;
 
-pub use clients::{Peer, batch_of, command, header, header_with, text};
+pub use clients::{Peer, assert_code, batch_of, command, header, header_with, text};
 pub use names::Names;
 pub use signpost_testkit::name_cluster::Tables;
 pub use signpost_testkit::requests::topic_fields;
