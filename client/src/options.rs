@@ -152,9 +152,8 @@ mod tests {
         {
             assert_eq!(check_scheme(given, is_encrypted), Ok(()), "{given}");
         }
-        for (given, is_encrypted, said) in
-            [("Https://h:1", false, "TlsDialer"), ("http://h:1", true, "put https://")]
-        {
+        let wrong = [("Https://h:1", false, "TlsDialer"), ("http://h:1", true, "put https://")];
+        for (given, is_encrypted, said) in wrong {
             let error = check_scheme(given, is_encrypted).expect_err(given).to_string();
             assert!(error.contains(said) && error.contains(given), "{error}");
         }

@@ -71,11 +71,8 @@ mod tests {
         assert_eq!(session.highest_index, 100);
         assert_eq!(session.observe(0, Some("new")), AnswerHistory::Changed);
         assert_eq!((session.highest_index, session.history.generation), (0, 1));
-        assert_eq!(
-            session.observe(0, Some("old")),
-            AnswerHistory::Outdated,
-            "its call began before"
-        );
+        let late = session.observe(0, Some("old"));
+        assert_eq!(late, AnswerHistory::Outdated, "its call began before");
         assert_eq!(session.observe(0, None), AnswerHistory::Outdated);
         session.raise(101, Some("old"));
         assert_eq!(session.highest_index, 0, "an index of the old one says nothing here");

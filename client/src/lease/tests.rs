@@ -298,8 +298,7 @@ fn errors_are_read_as_what_they_mean_for_a_lease() {
             highest_seq: Some(9),
             ..Default::default()
         };
-        let problem = Box::new(problem);
-        Cause::Refused { problem, retry_after: None, replica: "r".into() }
+        Cause::Refused { problem: Box::new(problem), retry_after: None, replica: "r".into() }
     };
     let failed = |status, reason| Refusal::from(&CallError::Failed(problem(status, reason)));
     let unknown = |status, reason| Refusal::from(&CallError::Unknown(problem(status, reason)));

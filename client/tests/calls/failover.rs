@@ -8,7 +8,7 @@ use signpost_client::{CallError, Cause, Client, Dial, Dialing, Options, ReadMode
 use signpost_testkit::name_cluster::{FakeCluster, Mode, Scripted};
 use tokio::time::{Instant, sleep};
 
-use crate::{broker, cluster_with_route, registration};
+use crate::{broker, cluster_with_route, registration, with_client};
 
 /// A client that was told of these replicas only.
 pub(crate) fn client_of(fake: &FakeCluster, replicas: &[&str]) -> Client {
@@ -41,9 +41,8 @@ async fn reads_go_on_whichever_replica_is_dead_or_hung() {
 
 #[tokio::test(start_paused = true)]
 async fn without_any_replica_a_call_fails_definitely_at_its_deadline() {
-    let fake = FakeCluster::new(3);
+    let (fake, client) = with_client(FakeCluster::new(3));
     (0..3).for_each(|n| fake.set_mode(n, Mode::Dead));
-    let client = fake.client(Options::default());
     let started = Instant::now();
     let error = client.register(&broker(), &registration(1), false).await.unwrap_err();
     assert!(matches!(error, CallError::Failed(Cause::Unreachable(_))), "{error}");
@@ -58,9 +57,8 @@ async fn without_any_replica_a_call_fails_definitely_at_its_deadline() {
 
 #[tokio::test(start_paused = true)]
 async fn a_proxy_removes_no_replica() {
-    let fake = cluster_with_route(3);
+    let (fake, client) = with_client(cluster_with_route(3));
     fake.script(0, [Scripted::status(421)]);
-    let client = fake.client(Options::default());
     client.route("t", ReadMode::Linearizable).await.expect("another replica answers");
     fake.set_mode(1, Mode::Dead);
     fake.set_mode(2, Mode::Dead);
@@ -163,9 +161,8 @@ async fn a_removed_replica_is_dropped_and_the_one_it_names_is_asked() {
 
 #[tokio::test(start_paused = true)]
 async fn a_client_that_only_writes_leaves_a_hung_replica_and_a_failing_proxy() {
-    let fake = FakeCluster::new(3);
+    let (fake, client) = with_client(FakeCluster::new(3));
     fake.set_mode(0, Mode::Hung);
-    let client = fake.client(Options::default());
     client.put_kv("n", "k", "v", None).await.expect_err("it must not be repeated");
     sleep(Duration::from_secs(60)).await;
     fake.script(1, vec![Scripted::status(502); 2]);
@@ -219,8 +216,7 @@ async fn a_client_of_one_replica_asks_that_one_alone() {
 
 #[tokio::test(start_paused = true)]
 async fn a_closed_idle_connection_is_no_failure() {
-    let fake = FakeCluster::new(1);
-    let client = fake.client(Options::default());
+    let (fake, client) = with_client(FakeCluster::new(1));
     client.put_kv("n", "k", "v", None).await.expect("up");
     fake.set_mode(0, Mode::Dead);
     tokio::task::yield_now().await;

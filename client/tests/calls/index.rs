@@ -4,15 +4,14 @@ use hyper::Method;
 use signpost_client::{Options, ReadMode};
 use signpost_testkit::name_cluster::{FakeCluster, Mode};
 
-use crate::cluster_with_route;
+use crate::{cluster_with_route, with_client};
 
 #[tokio::test(start_paused = true)]
 async fn local_reads_never_go_back_across_replicas() {
-    let fake = FakeCluster::new(2);
+    let (fake, client) = with_client(FakeCluster::new(2));
     let old = fake.put_route("t", &[("a", "h:1")]);
     fake.put_route("t", &[("b", "h:2")]);
     fake.freeze(1, Some(old));
-    let client = fake.client(Options::default());
     let name = |route: Option<signpost_client::types::Route>| {
         route.expect("exists").queue_datas[0].broker_name.clone()
     };
@@ -33,9 +32,8 @@ async fn local_reads_never_go_back_across_replicas() {
 
 #[tokio::test(start_paused = true)]
 async fn a_linearizable_answer_below_the_highest_index_is_refused() {
-    let fake = cluster_with_route(2);
+    let (fake, client) = with_client(cluster_with_route(2));
     fake.put_route("t", &[("b", "h:2")]);
-    let client = fake.client(Options::default());
     client.route("t", ReadMode::Linearizable).await.unwrap();
     // A broken replica that answers without its round.
     fake.freeze(0, Some(1));
@@ -45,8 +43,7 @@ async fn a_linearizable_answer_below_the_highest_index_is_refused() {
 
 #[tokio::test(start_paused = true)]
 async fn a_write_can_be_read_at_once_and_by_others_who_know_its_index() {
-    let fake = FakeCluster::new(2);
-    let writer = fake.client(Options::default());
+    let (fake, writer) = with_client(FakeCluster::new(2));
     fake.freeze(1, Some(0));
     let written = writer.put_kv("n", "k", "v", None).await.unwrap().value.index;
     assert_eq!(writer.highest_index(), written);
@@ -57,11 +54,10 @@ async fn a_write_can_be_read_at_once_and_by_others_who_know_its_index() {
 
 #[tokio::test(start_paused = true)]
 async fn another_history_is_reported_and_starts_indices_anew() {
-    let fake = FakeCluster::new(2);
+    let (fake, client) = with_client(FakeCluster::new(2));
     for _ in 0..9 {
         fake.put_route("t", &[("a", "h:1")]);
     }
-    let client = fake.client(Options::default());
     client.route("t", ReadMode::Local).await.unwrap();
     let mut history = client.history();
     assert_eq!(history.borrow_and_update().cluster.as_deref(), Some("first"));

@@ -8,8 +8,8 @@ mod outcomes;
 mod transports;
 mod watch;
 
-use signpost_client::BrokerIdentity;
 use signpost_client::types::Registration;
+use signpost_client::{BrokerIdentity, Client, Options};
 use signpost_testkit::name_cluster::FakeCluster;
 
 /// A cluster of this many replicas in which broker `a` has topic `t`.
@@ -19,15 +19,17 @@ fn cluster_with_route(replicas: usize) -> FakeCluster {
     fake
 }
 
+/// Returns the cluster, and a client of it with the default options.
+fn with_client(fake: FakeCluster) -> (FakeCluster, Client) {
+    let client = fake.client(Options::default());
+    (fake, client)
+}
+
 fn broker() -> BrokerIdentity {
     BrokerIdentity { cluster: "C".into(), name: "broker-a".into(), id: 0 }
 }
 
 fn registration(seq: u64) -> Registration {
-    Registration {
-        incarnation: Some(7),
-        seq: Some(seq),
-        address: "h:1".into(),
-        ..Registration::default()
-    }
+    let address = "h:1".into();
+    Registration { incarnation: Some(7), seq: Some(seq), address, ..Registration::default() }
 }

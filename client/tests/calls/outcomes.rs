@@ -9,26 +9,23 @@ use signpost_client::{CallError, Cause, Client, Options, ReadMode};
 use signpost_testkit::name_cluster::{FakeCluster, Mode, Scripted};
 use tokio::time::Instant;
 
-use crate::{broker, cluster_with_route, registration};
+use crate::{broker, cluster_with_route, registration, with_client};
 
 #[tokio::test(start_paused = true)]
 async fn a_claimed_registration_is_repeated_at_another_replica_and_happens_once() {
     for mode in [Mode::Mute, Mode::Hung] {
-        let fake = FakeCluster::new(3);
+        let (fake, client) = with_client(FakeCluster::new(3));
         fake.set_mode(0, mode);
-        let client = fake.client(Options::default());
         let answer = client.register(&broker(), &registration(1), false).await.expect("repeated");
-        let state = fake.state();
-        assert_eq!(state.tables.epochs, [answer.value.epoch], "{mode:?}");
+        assert_eq!(fake.state().tables.epochs, [answer.value.epoch], "{mode:?}");
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn other_writes_are_never_repeated_once_sent() {
     for mode in [Mode::Mute, Mode::Hung] {
-        let fake = FakeCluster::new(3);
+        let (fake, client) = with_client(FakeCluster::new(3));
         fake.set_mode(0, mode);
-        let client = fake.client(Options::default());
         let error = client.put_kv("n", "k", "v", None).await.unwrap_err();
         assert!(matches!(error, CallError::Unknown(Cause::NoAnswer(_))), "{mode:?}: {error}");
         assert_eq!(fake.count(&Method::PUT, "/v1/kv"), 1, "{mode:?}");
@@ -42,24 +39,21 @@ async fn other_writes_are_never_repeated_once_sent() {
 
 #[tokio::test(start_paused = true)]
 async fn writes_that_surely_did_not_happen_are_repeated() {
-    let fake = FakeCluster::new(3);
+    let (fake, client) = with_client(FakeCluster::new(3));
     fake.set_mode(0, Mode::Dead);
     fake.script(1, [Scripted::problem(503, ""), Scripted::problem(503, "")]);
     fake.script(2, [Scripted::problem(503, "")]);
-    let client = fake.client(Options::default());
     client.put_kv("n", "k", "v", None).await.expect("503 and refused connections are definite");
     assert_eq!(fake.count(&Method::PUT, "/v1/kv"), 4);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_write_that_is_refused_until_its_deadline_is_reported_with_the_reason() {
-    let refusal = || Scripted {
-        delay: Duration::from_millis(100),
-        ..Scripted::problem(503, r#","reason":"no-quorum","detail":"the reason""#)
-    };
+    let mut refusal = Scripted::problem(503, r#","reason":"no-quorum","detail":"the reason""#);
+    refusal.delay = Duration::from_millis(100);
     for seed in 0..50 {
         let fake = FakeCluster::new(1);
-        fake.script(0, (0..200).map(|_| refusal()));
+        fake.script(0, vec![refusal.clone(); 200]);
         let options = Options { seed: Some(seed), ..Options::default() };
         let client = Client::with_dialer(fake.names(), options, Arc::new(fake.clone())).unwrap();
         let put = client.put_kv("n", "k", "v", None).await.unwrap_err();
@@ -115,10 +109,9 @@ async fn what_a_replica_refuses_is_final_and_surely_did_not_happen() {
 
 #[tokio::test(start_paused = true)]
 async fn a_refusal_after_a_lost_attempt_stays_unknown_but_keeps_its_reason() {
-    let fake = FakeCluster::new(2);
+    let (fake, client) = with_client(FakeCluster::new(2));
     fake.script(0, [Scripted { executed: true, ..Scripted::status(504) }]);
     fake.script(1, [Scripted::problem(409, r#","reason":"superseded""#)]);
-    let client = fake.client(Options::default());
     let error = client.register(&broker(), &registration(1), false).await.unwrap_err();
     assert!(!error.is_definite(), "the first attempt may have happened: {error}");
     assert_eq!(error.conflict(), Some(Conflict::Superseded));
@@ -126,13 +119,12 @@ async fn a_refusal_after_a_lost_attempt_stays_unknown_but_keeps_its_reason() {
 
 #[tokio::test(start_paused = true)]
 async fn retry_after_is_kept_to_within_the_deadline() {
-    let fake = FakeCluster::new(1);
+    let (fake, client) = with_client(FakeCluster::new(1));
     let busy = |seconds: &str| Scripted {
         headers: vec![("retry-after", seconds.to_owned()), (headers::INDEX, "0".to_owned())],
         ..Scripted::problem(429, "")
     };
     fake.script(0, [busy("1")]);
-    let client = fake.client(Options::default());
     let started = Instant::now();
     client.put_kv("n", "k", "v", None).await.expect("after a second");
     assert!(started.elapsed() >= Duration::from_secs(1));
@@ -146,8 +138,7 @@ async fn retry_after_is_kept_to_within_the_deadline() {
 
 #[tokio::test(start_paused = true)]
 async fn a_404_that_no_replica_wrote_is_not_an_absent_topic() {
-    let fake = FakeCluster::new(1);
-    let client = fake.client(Options::default());
+    let (fake, client) = with_client(FakeCluster::new(1));
     assert_eq!(client.route("t", ReadMode::Linearizable).await.unwrap().value, None);
     fake.script(0, [Scripted { body: "nginx".into(), ..Scripted::status(404) }]);
     let error = client.route("t", ReadMode::Linearizable).await.unwrap_err();
