@@ -24,7 +24,7 @@ const IN_FLIGHT: u64 = 256;
 pub(crate) async fn with_sync(options: &Options) -> Result<()> {
     let directory = options.directory()?;
     let broker = stage::broker(directory.path(), FlushMode::Sync).await?;
-    let body = options.body();
+    let (body, span) = (options.body(), options.lane());
     let record = message(0, &body).encoded_bytes();
     Peer::at(broker.addr()).send(0, 0, &body).await?;
     for clients in [1, 16, 64] {
@@ -35,9 +35,8 @@ pub(crate) async fn with_sync(options: &Options) -> Result<()> {
         let peers = Peer::several(clients, broker.addr());
         let mut rounds = report::Rounds::new(&["sends/s", "fdatasync/s"]);
         for _ in 0..options.rounds {
-            let sends = sends(&peers, &body, options.lane()).await?;
-            let (syncs, _) =
-                raw::writes(directory.path(), record, FlushMode::Sync, options.lane())?;
+            let sends = sends(&peers, &body, span).await?;
+            let (syncs, _) = raw::writes(directory.path(), record, FlushMode::Sync, span)?;
             rounds.add(vec![sends, syncs]);
         }
         rounds.show_medians();
@@ -69,7 +68,7 @@ async fn sends(peers: &[Peer], body: &Bytes, span: Duration) -> Result<f64> {
 /// Appends with asynchronous flush beside raw writes of the same bytes.
 pub(crate) async fn without_sync(options: &Options) -> Result<()> {
     let directory = options.directory()?;
-    let body = options.body();
+    let (body, span) = (options.body(), options.lane());
     let record = message(0, &body).encoded_bytes();
     report::title(&format!(
         "async-sends: bodies of {} bytes, {IN_FLIGHT} in flight, beside writes of {record} bytes",
@@ -79,9 +78,8 @@ pub(crate) async fn without_sync(options: &Options) -> Result<()> {
     let lanes = ["appends/s", "raw writes/s", "µs of CPU an append", "µs of CPU a raw write"];
     let mut rounds = report::Rounds::new(&lanes);
     for _ in 0..options.rounds {
-        let (appends, cpu) = appends(&store, &body, options.lane()).await?;
-        let (writes, raw_cpu) =
-            raw::writes(directory.path(), record, FlushMode::Async, options.lane())?;
+        let (appends, cpu) = appends(&store, &body, span).await?;
+        let (writes, raw_cpu) = raw::writes(directory.path(), record, FlushMode::Async, span)?;
         rounds.add(vec![appends, writes, cpu, raw_cpu]);
     }
     rounds.show_medians();
@@ -98,8 +96,8 @@ pub(crate) async fn without_sync(options: &Options) -> Result<()> {
     let peers = Peer::several(64, broker.addr());
     let mut rounds = report::Rounds::new(&["sends/s", "raw writes/s"]);
     for _ in 0..options.rounds {
-        let sends = sends(&peers, &body, options.lane()).await?;
-        let (writes, _) = raw::writes(directory.path(), record, FlushMode::Async, options.lane())?;
+        let sends = sends(&peers, &body, span).await?;
+        let (writes, _) = raw::writes(directory.path(), record, FlushMode::Async, span)?;
         rounds.add(vec![sends, writes]);
     }
     rounds.show_medians();
@@ -168,7 +166,7 @@ pub(crate) async fn with_copies(options: &Options) -> Result<()> {
     led_by(&cluster, master, 1).await;
     let second = start("slave", slave, &member);
 
-    let body = options.body();
+    let (body, span) = (options.body(), options.lane());
     let mut lanes = Vec::new();
     for (at, pids) in [(master, vec![first.pid(), second.pid()]), (single, vec![alone.pid()])] {
         let peers = Peer::several(CLIENTS, at);
@@ -186,7 +184,7 @@ pub(crate) async fn with_copies(options: &Options) -> Result<()> {
         let mut row = Vec::new();
         for (peers, pids) in &lanes {
             let (began, before) = (Instant::now(), usage::cpu_time(pids)?);
-            let rate = sends(peers, &body, options.lane()).await?;
+            let rate = sends(peers, &body, span).await?;
             let cores = (usage::cpu_time(pids)? - before).div_duration_f64(began.elapsed());
             row.extend([rate, cores * 1e6 / rate]);
         }

@@ -116,10 +116,8 @@ pub(crate) struct JavaProducer {
 impl JavaProducer {
     /// Starts it, and waits until it has read the route and sent a message.
     pub(crate) async fn start(name_servers: &str, home: &Path) -> Self {
-        let options = PairOptions {
-            route_interval: ROUTES_READ_EVERY,
-            ..PairOptions::new(name_servers, TOPIC, "bench")
-        };
+        let mut options = PairOptions::new(name_servers, TOPIC, "bench");
+        options.route_interval = ROUTES_READ_EVERY;
         let clients = Clients::start_pair(Version::Five, options, home).await;
         let mut producer = Self { clients, sends: 0 };
         producer.accepted().await;

@@ -123,13 +123,11 @@ async fn main() -> ExitCode {
         Scenario::Job { listen, json } => server::Job::run(listen, &json).await,
         one => measure(one).await,
     };
-    match outcome {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            println!("FAILED: {error}");
-            ExitCode::FAILURE
-        }
+    if let Err(error) = outcome {
+        println!("FAILED: {error}");
+        return ExitCode::FAILURE;
     }
+    ExitCode::SUCCESS
 }
 
 /// Runs every scenario; one that fails does not keep the others from running.

@@ -23,6 +23,16 @@ pub(crate) struct ReadsArgs {
     beside: BesideArgs,
 }
 
+impl ReadsArgs {
+    /// Reads from the server with this process id.
+    async fn lane(&self, name: &str, at: SocketAddr, pid: u32, consistency: &str) -> Result<Lane> {
+        let request = Bytes::from(read(consistency));
+        let open = async |_| Connection::open(at).await;
+        let callers = open_callers(self.connections, open, move |_, _| request.clone()).await?;
+        Ok(Lane::new(name, callers, &[pid]))
+    }
+}
+
 /// Local reads at the leader beside a bare handler.
 pub(crate) async fn local(options: &ReadsArgs) -> Result<()> {
     report::title(&format!(
@@ -40,13 +50,13 @@ pub(crate) async fn local(options: &ReadsArgs) -> Result<()> {
     let same_bytes = server::bare(&answer, Headers::All).await?;
     let others = options.beside.start(&[]).await;
     let mut lanes = vec![
-        lane("signpost", address, cluster.pid(leader), "local", options).await?,
-        lane("axum, same body", same_body.address, same_body.pid, "local", options).await?,
-        lane("axum, same bytes", same_bytes.address, same_bytes.pid, "local", options).await?,
+        options.lane("signpost", address, cluster.pid(leader), "local").await?,
+        options.lane("axum, same body", same_body.address, same_body.pid, "local").await?,
+        options.lane("axum, same bytes", same_bytes.address, same_bytes.pid, "local").await?,
     ];
     for (name, other) in &others {
         let (leader, _) = other.fill().await?;
-        lanes.push(lane(name, other.http(leader), other.pid(leader), "local", options).await?);
+        lanes.push(options.lane(name, other.http(leader), other.pid(leader), "local").await?);
     }
     let rates = compare(options.rounds, lanes).await?.rates;
     rates.show_ratio("signpost ÷ axum with the same body", 0, 1);
@@ -68,13 +78,13 @@ pub(crate) async fn linearizable(options: &ReadsArgs) -> Result<()> {
     let (address, pid) = (cluster.http(follower), cluster.pid(follower));
     let others = options.beside.start(&[]).await;
     let mut lanes = vec![
-        lane("linearizable", address, pid, "linearizable", options).await?,
-        lane("local", address, pid, "local", options).await?,
+        options.lane("linearizable", address, pid, "linearizable").await?,
+        options.lane("local", address, pid, "local").await?,
     ];
     for (name, other) in &others {
         let (_, follower) = other.fill().await?;
         let (address, pid) = (other.http(follower), other.pid(follower));
-        lanes.push(lane(name, address, pid, "linearizable", options).await?);
+        lanes.push(options.lane(name, address, pid, "linearizable").await?);
     }
     let rates = compare(options.rounds, lanes).await?.rates;
     report::at_least("linearizable ÷ local", rates.ratio(0, 1), 0.7);
@@ -86,18 +96,4 @@ pub(crate) async fn linearizable(options: &ReadsArgs) -> Result<()> {
 
 fn read(consistency: &str) -> Vec<u8> {
     request("GET", &fixture::route_path(0, consistency), &[])
-}
-
-/// Reads from the server with this process id.
-async fn lane(
-    name: &str,
-    address: SocketAddr,
-    pid: u32,
-    consistency: &str,
-    options: &ReadsArgs,
-) -> Result<Lane> {
-    let (request, open) =
-        (Bytes::from(read(consistency)), async |_| Connection::open(address).await);
-    let callers = open_callers(options.connections, open, move |_, _| request.clone()).await?;
-    Ok(Lane::new(name, callers, &[pid]))
 }

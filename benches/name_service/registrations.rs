@@ -11,9 +11,8 @@ use signpost_testkit::report::{self, Rounds};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, interval_at, sleep_until};
 
-use crate::cluster;
 use crate::support::calls;
-use crate::{Result, fixture, server};
+use crate::{Result, cluster, fixture, server};
 
 /// One registration's deadline.
 const TIMEOUT: Duration = Duration::from_secs(24);

@@ -137,12 +137,9 @@ async fn serve_bare(listen: SocketAddr, header_lines: &[String], body: Bytes) ->
         let _ = stream.set_nodelay(true);
     });
     let answer = move || {
-        let (body, headers) = (body.clone(), headers.clone());
-        async move {
-            let mut response = Response::new(Body::from(body));
-            *response.headers_mut() = headers;
-            response
-        }
+        let mut response = Response::new(Body::from(body.clone()));
+        *response.headers_mut() = headers.clone();
+        std::future::ready(response)
     };
     println!("{STARTED}");
     axum::serve(listener, Router::new().route("/v1/routes/{topic}", get(answer))).await?;

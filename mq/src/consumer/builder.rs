@@ -265,15 +265,11 @@ mod tests {
 
     #[test]
     fn tags_that_would_match_nothing_by_a_slip_are_refused() {
-        for (tags, is_taken) in [
-            ("*", true),
-            ("a", true),
-            ("a || b", true),
-            ("a|b", false),
-            ("a | b", false),
-            ("a || *", false),
-        ] {
-            assert_eq!(subscription("T", tags).is_ok(), is_taken, "{tags}");
+        for tags in ["*", "a", "a || b"] {
+            assert!(subscription("T", tags).is_ok(), "{tags}");
+        }
+        for tags in ["a|b", "a | b", "a || *"] {
+            assert!(subscription("T", tags).is_err(), "{tags}");
         }
     }
 }

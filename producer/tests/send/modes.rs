@@ -28,9 +28,8 @@ async fn an_async_send_goes_on_whether_or_not_it_is_awaited() {
 
 #[tokio::test]
 async fn async_sends_are_bounded_by_count_and_by_bytes() {
-    for (count, bytes) in [(2, 1 << 20), (100, 10)] {
-        let bounds =
-            ProducerConfig { max_in_flight: count, max_in_flight_bytes: bytes, ..config() };
+    for (max_in_flight, max_in_flight_bytes) in [(2, 1 << 20), (100, 10)] {
+        let bounds = ProducerConfig { max_in_flight, max_in_flight_bytes, ..config() };
         let stage = stage_with(&[Mode::Slow], bounds).await;
         stage.producer.queues("t").await.unwrap();
         let first = stage.producer.send_async(&message("12345")).await.unwrap();
@@ -52,9 +51,8 @@ async fn closing_waits_for_what_is_under_way_and_refuses_the_rest() {
     stage.producer.queues("t").await.unwrap();
     let pending = stage.producer.send_async(&message("x")).await.unwrap();
     until_true("it is under way", || stage.brokers[0].seen() == 1).await;
-    let (sent, (), ()) = tokio::join!(pending, stage.producer.close(), async {
-        stage.brokers[0].set(Mode::Up);
-    });
+    let release = async { stage.brokers[0].set(Mode::Up) };
+    let (sent, (), ()) = tokio::join!(pending, stage.producer.close(), release);
     sent.expect("not cut off");
     let error = stage.send("late").await.unwrap_err();
     assert!(matches!(error.cause(), Cause::Closed) && error.is_definite(), "{error}");
@@ -63,11 +61,8 @@ async fn closing_waits_for_what_is_under_way_and_refuses_the_rest() {
 #[tokio::test]
 async fn a_batch_is_one_request_to_one_queue_and_each_message_has_its_own_outcome() {
     let stage = stage(2, config()).await;
-    let messages = [
-        message("b1").with_tag("A"),
-        message("b22").with_key("k"),
-        Message { flag: 7, ..message("b333") },
-    ];
+    let flagged = Message { flag: 7, ..message("b333") };
+    let messages = [message("b1").with_tag("A"), message("b22").with_key("k"), flagged];
     let sent = stage.producer.send_batch(&messages).await.unwrap();
     assert_eq!(sent.iter().map(|sent| sent.queue_offset).collect::<Vec<_>>(), [0, 1, 2]);
     let ids: BTreeSet<_> = sent.iter().map(|sent| &sent.message_id).collect();

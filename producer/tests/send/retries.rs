@@ -113,8 +113,7 @@ async fn avoiding(detector: Option<Detector>) -> Stage {
         failure_latency: Duration::from_secs(1),
         detector,
     };
-    let fault_avoidance = Some(rules);
-    let stage = stage(3, ProducerConfig { fault_avoidance, ..config() }).await;
+    let stage = stage(3, ProducerConfig { fault_avoidance: Some(rules), ..config() }).await;
     stage.producer.queues("t").await.unwrap();
     stage
 }

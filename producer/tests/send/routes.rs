@@ -89,12 +89,11 @@ async fn a_route_change_is_learnt_while_all_sends_and_heartbeats_hang() {
     let stage = stage(1, often).await;
     stage.send("x").await.unwrap();
     stage.brokers[0].set(Mode::Hung);
-    let hanging: Vec<_> = (0..50)
-        .map(|n| {
-            let producer = stage.producer.clone();
-            tokio::spawn(async move { producer.send(&message(&n.to_string())).await })
-        })
-        .collect();
+    let send = |n: u32| {
+        let producer = stage.producer.clone();
+        tokio::spawn(async move { producer.send(&message(&n.to_string())).await })
+    };
+    let hanging: Vec<_> = (0..50).map(send).collect();
     until_true("they hang", || stage.brokers[0].seen() > 50).await;
     let well = Broker::start().await;
     let changed_at = Instant::now();

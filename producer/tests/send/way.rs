@@ -15,11 +15,8 @@ use crate::{config, message, stage, stage_with};
 #[tokio::test]
 async fn a_message_arrives_as_it_was_sent() {
     let stage = stage(1, config()).await;
-    let message = Message { flag: 9, ..message("hello") }
-        .with_tag("TagA")
-        .with_key("k1")
-        .with_property("mine", "1");
-    let sent = stage.producer.send(&message).await.unwrap();
+    let message = message("hello").with_tag("TagA").with_key("k1").with_property("mine", "1");
+    let sent = stage.producer.send(&Message { flag: 9, ..message }).await.unwrap();
     assert_eq!((sent.status, sent.attempts, sent.queue_offset), (SendStatus::Ok, 1, 0));
     assert_eq!(sent.queue.broker_name, "b0");
     let stored = &stage.brokers[0].stored()[0];
@@ -111,12 +108,11 @@ async fn without_retries_of_unknown_outcomes_nothing_is_stored_twice() {
 
 #[tokio::test]
 async fn statuses_of_stored_messages_are_told() {
-    let statuses = [
+    for (code, status) in [
         (10, SendStatus::FlushDiskTimeout),
         (11, SendStatus::SlaveNotAvailable),
         (12, SendStatus::FlushSlaveTimeout),
-    ];
-    for (code, status) in statuses {
+    ] {
         let stage = stage_with(&[Mode::StoresAndAnswers(code); 2], config()).await;
         let sent = stage.send("x").await.unwrap();
         assert_eq!((sent.status, sent.attempts), (status, 1));

@@ -2,6 +2,7 @@
 
 use std::time::SystemTime;
 
+use signpost_testkit::assert_contains;
 use signpost_tls::{AcceptedStream, ServerCheck, TlsClient, replica_name};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
@@ -21,15 +22,12 @@ async fn each_check_accepts_its_own_servers() {
         (authority.keys_for(&["server.example"], now - 2 * DAY..now - DAY), false, false),
         (authority.keys_for(&[&replica], now + DAY..now + 2 * DAY), false, false),
     ] {
-        for (check, accepts) in [
-            (ServerCheck::Host, by_host),
-            (ServerCheck::Replica, by_name),
-            (ServerCheck::Nothing, true),
-        ] {
+        let checks = [ServerCheck::Host, ServerCheck::Replica, ServerCheck::Nothing];
+        for (check, accepts) in checks.into_iter().zip([by_host, by_name, true]) {
             let (greeted, _) = meet(&server, authority.trust(), check).await;
             assert_eq!(greeted.is_ok(), accepts, "{server:?}, {check:?}: {greeted:?}");
             if let Err(error) = greeted {
-                assert!(error.to_string().contains(ADDRESS), "{error}");
+                assert_contains(&error, &[ADDRESS]);
             }
         }
     }
@@ -38,14 +36,12 @@ async fn each_check_accepts_its_own_servers() {
 #[tokio::test]
 async fn a_certificate_outside_its_dates_is_refused_with_that_reason() {
     let (authority, now) = (TestAuthority::new(), SystemTime::now());
-    for (valid, reason) in
-        [(now - 2 * DAY..now - DAY, "expired"), (now + DAY..now + 2 * DAY, "not valid yet")]
-    {
+    let (past, future) = (now - 2 * DAY..now - DAY, now + DAY..now + 2 * DAY);
+    for (valid, reason) in [(past, "expired"), (future, "not valid yet")] {
         let server = authority.keys_for(&["server.example"], valid.clone());
         assert_eq!(server.begins().expect("a certificate") > now, valid.start > now);
         let (greeted, _) = meet(&server, authority.trust(), ServerCheck::Host).await;
-        let error = greeted.expect_err(reason).to_string();
-        assert!(error.contains(reason), "{error}");
+        assert_contains(&greeted.expect_err(reason), &[reason]);
     }
 }
 
