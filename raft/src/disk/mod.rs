@@ -53,6 +53,12 @@ pub type Row = (Vec<u8>, Vec<u8>);
 /// An ordered key-value store on a disk. The module's documentation says what it promises. Each call
 /// returns an error when the disk fails.
 pub trait Disk: Send + Sync + 'static {
+    /// Discards what was only needed for the opening. Call it once the content has been checked, so that a refused
+    /// start leaves everything for a repair. Otherwise the first write does it, and takes longer.
+    fn finish_recovery(&self) -> io::Result<()> {
+        Ok(())
+    }
+
     /// The last written value under `key`.
     fn get(&self, table: Table, key: &[u8]) -> io::Result<Option<Vec<u8>>>;
 

@@ -78,6 +78,10 @@ impl Drop for SledDisk {
 }
 
 impl Disk for SledDisk {
+    fn finish_recovery(&self) -> io::Result<()> {
+        self.rows.wal.lock().clear_replayed()
+    }
+
     fn get(&self, table: Table, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
         let row = (table, key.to_vec());
         // The overlay is read first, so that a row that is flushed meanwhile is still found in sled.
@@ -131,12 +135,7 @@ impl Disk for SledDisk {
 
     fn sync(&self) -> DiskFuture<()> {
         let rows = Arc::clone(&self.rows);
-        let sync = move || {
-            rows.write_out()?.sync()?;
-            // Linux reports a failed writeback only once. A rotation may have got it, and records it under this lock.
-            let _wal = rows.wal.lock();
-            rows.check()
-        };
+        let sync = move || rows.write_out()?.sync();
         Box::pin(async { spawn_blocking(sync).await.map_err(io::Error::other)? })
     }
 

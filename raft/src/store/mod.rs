@@ -63,14 +63,15 @@ impl Store {
     /// `InvalidData`, with what is wrong and what to do, when a record is damaged, the log has a
     /// hole, log and snapshot do not meet, or something that was acknowledged is missing; otherwise
     /// what the disk says.
-    pub(crate) async fn open(disk: Arc<dyn Disk>, fresh_disk_id: Uuid) -> io::Result<Store> {
-        let disk = Arc::new(FailStopDisk::new(disk));
+    pub(crate) async fn open(device: Arc<dyn Disk>, fresh_disk_id: Uuid) -> io::Result<Store> {
+        let disk = Arc::new(FailStopDisk::new(Arc::clone(&device)));
         // Before anything is written or removed: the disk must hold what its mark says.
         let log = Arc::new(RaftLog::open(Arc::clone(&disk))?);
         let flusher = Flusher::start(Arc::clone(&log));
         let sweeper = Sweeper::start(disk.clone());
         let snapshots = SnapshotStore::open(&disk, &flusher, &sweeper)?;
         log.check_against_snapshot(snapshots.last_log_id())?;
+        device.finish_recovery()?;
         let mut log = LogStore::new(log, flusher.clone(), sweeper)?;
         log.truncate_replaced(snapshots.last_log_id()).await?;
         let identity = IdentityStore::open(&disk, &flusher, fresh_disk_id).await?;

@@ -45,6 +45,9 @@ pub(super) type Change = (Table, Vec<u8>, Option<Vec<u8>>);
 #[derive(Debug)]
 pub(super) struct Wal {
     files: [Arc<File>; 2],
+    /// The files, opened a second time for the sync of a rotation. Linux reports a failed writeback once for each
+    /// opening, so two concurrent syncs must not share one.
+    reopened: [Arc<File>; 2],
     /// How far each file has been written since it was emptied.
     lengths: [u64; 2],
     /// The current generation. Even generations are in the first file, odd ones in the second.
@@ -55,6 +58,7 @@ pub(super) struct Wal {
     bytes: u64,
     /// The next record: room for its header, and the staged changes.
     record: Vec<u8>,
+    cleared: bool,
     fdatasync: bool,
 }
 
@@ -70,7 +74,8 @@ impl Wal {
             let path = dir.join(name);
             OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path)
         };
-        let files = [Arc::new(open(FILES[0])?), Arc::new(open(FILES[1])?)];
+        let both = || io::Result::Ok([open(FILES[0])?, open(FILES[1])?].map(Arc::new));
+        let (files, reopened) = (both()?, both()?);
         let mut found = Vec::new();
         for (file, name) in files.iter().zip(FILES) {
             let bytes = file.metadata()?.len();
@@ -95,19 +100,24 @@ impl Wal {
         }
         let (generation, number) = found.last().map_or((0, 0), |last| (last.generation, last.end));
         let changes = found.into_iter().flat_map(|generation| generation.changes).collect();
-        let record = vec![0; HEADER_BYTES];
-        let wal = Wal { files, lengths: [0; 2], generation, number, bytes: 0, record, fdatasync };
+        let (record, lengths, bytes, cleared) = (vec![0; HEADER_BYTES], [0; 2], 0, false);
+        let wal =
+            Wal { files, reopened, lengths, generation, number, bytes, record, cleared, fdatasync };
         Ok((wal, changes))
     }
 
-    /// Empties both files, once what they hold is durable elsewhere.
-    fn clear(&self) -> io::Result<()> {
+    /// Empties both files of what they held at the opening, unless that has been done.
+    pub(super) fn clear_replayed(&mut self) -> io::Result<()> {
+        if self.cleared {
+            return Ok(());
+        }
         // The older file is emptied first. If a crash left only that file, its replay would undo newer changes.
         for generation in [self.generation + 1, self.generation] {
             let file = &self.files[place_of(generation)];
             file.set_len(0)?;
             file.sync_all()?;
         }
+        self.cleared = true;
         Ok(())
     }
 
@@ -124,10 +134,7 @@ impl Wal {
     }
 
     fn write(&mut self) -> io::Result<()> {
-        // Opening must not do this: if the store then finds damage and refuses to start, the log has to stay as it is.
-        if self.lengths == [0; 2] {
-            self.clear()?;
-        }
+        self.clear_replayed()?;
         let record = &mut self.record;
         let length = u32::try_from(record.len() - HEADER_BYTES).map_err(io::Error::other)?;
         record[4..8].copy_from_slice(&length.to_le_bytes());
@@ -164,7 +171,8 @@ impl Wal {
     /// Ends and syncs this generation, and switches to the other file. That file's rows must already be durable in sled.
     pub(super) fn rotate(&mut self) -> io::Result<()> {
         self.write()?;
-        self.file().sync()?;
+        let file = Arc::clone(&self.reopened[place_of(self.generation)]);
+        WalFile { file, fdatasync: self.fdatasync }.sync()?;
         self.generation += 1;
         self.bytes = 0;
         Ok(())
