@@ -36,7 +36,8 @@ impl Sled {
         let _pinned = sled::pin();
         let database = sled::Config::new()
             .path(dir)
-            .cache_capacity(cache_bytes)
+            // sled panics with less.
+            .cache_capacity(cache_bytes.max(256))
             .mode(sled::Mode::HighThroughput)
             .segment_size(SEGMENT_BYTES)
             .flush_every_ms(None)

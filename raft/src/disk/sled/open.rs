@@ -45,7 +45,7 @@ impl SledDisk {
     ///
     /// # Errors
     /// When another process has it open, when it is damaged, and when the system refuses. The
-    /// error says what to do; nothing is wiped.
+    /// error says what to do.
     pub fn open(dir: &Path, cache_bytes: u64) -> Result<SledDisk, DiskOpenError> {
         let flush_bytes = (cache_bytes / 8 * 3).clamp(FLUSH_BYTES_MIN, FLUSH_BYTES);
         SledDisk::open_with(dir, cache_bytes, SledOptions { wal: true, sled: true, flush_bytes })
@@ -180,8 +180,8 @@ pub(super) fn panic_text(panic: &(dyn std::any::Any + Send)) -> String {
     format!("sled panicked: {}", text.unwrap_or("without a message").replace('\n', " "))
 }
 
-/// Removes what sled leaves behind when a full disk or the end of the process interrupts its opening. It also drops the
-/// cached pages of sled's file. Returns `false` if somebody else still has the directory open after `wait`.
+/// Removes what sled leaves behind when a full disk or the end of the process interrupts its opening. It also reads
+/// sled's file anew from the disk. Returns `false` if somebody else still has the directory open after `wait`.
 ///
 /// sled writes a snapshot of its page table to `snap.N.generating`, syncs it, and renames it to `snap.N`. The next
 /// opening would take an unfinished one for the latest snapshot, and its missing end for damage. The settings in
@@ -208,6 +208,8 @@ fn clear_leftovers(dir: &Path, wait: Duration) -> io::Result<bool> {
         }
     }
     sync_and_evict(&data)?;
+    // sled takes a failed read for a torn write, and erases what follows. After this it reads from the page cache.
+    io::copy(&mut &data, &mut io::sink())?;
     // Closing would not do: a child that another thread is starting shares the file, and so the lock, for a moment.
     flock(&data, FlockOperation::Unlock)?;
     Ok(true)

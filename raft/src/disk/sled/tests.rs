@@ -20,7 +20,7 @@ async fn what_was_synced_is_there_after_opening_again() {
     disk.sync_mark().await.expect("synced");
     drop(disk);
 
-    let disk = SledDisk::open(&path, CACHE_BYTES).expect("opens again");
+    let disk = SledDisk::open(&path, 0).expect("opens again, also without a cache");
     assert_eq!(disk.mark(), Some(b"mark".to_vec()));
     assert_eq!(disk.get(Table::Meta, b"a").expect("read"), Some(b"value".to_vec()));
     assert_eq!(disk.get(Table::Chunk, b"a").expect("read"), None);
