@@ -182,6 +182,8 @@ impl<'a> MasterLink<'a> {
                 store.start_over(self.offset).await.map_err(io::Error::other)?;
             }
             while let Some(piece) = Piece::take(&mut self.log, self.offset).map_err(invalid)? {
+                let deleting = piece.deletion().map(|_| self.replication.deleting.lock());
+                let _deleting = futures_util::future::OptionFuture::from(deleting).await;
                 // A member that has a message must know its topic, so the tables are changed first.
                 tables.take_changes(&piece).await?;
                 self.offset = piece.end();

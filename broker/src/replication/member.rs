@@ -7,6 +7,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use signpost_client::tls::PortSecurity;
 use signpost_client::types::{DataVersion, GroupRoles, Registration};
 use signpost_client::{
@@ -102,9 +103,10 @@ impl Member {
                 }
             };
             let is_replaced = |now: &GroupRoles| now.master_epoch > roles.master_epoch;
+            let replaced = news.wait_for(is_replaced).map(drop);
             let ended = tokio::select! {
                 ended = playing => Some(ended),
-                _ = news.wait_for(is_replaced) => None,
+                _ = replaced.then(|()| controller.replication.deleting.lock()) => None,
             };
             self.end_role(service).await;
             self.keeper = None;

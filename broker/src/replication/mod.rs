@@ -87,6 +87,8 @@ pub(crate) struct Replication {
     from_master: Mutex<Traffic>,
     /// Locked while a change of the tables is handed to the store.
     sharing: Mutex<()>,
+    /// Locked while a slave applies a topic's deletion. If an election interrupted that, the messages would stay.
+    deleting: tokio::sync::Mutex<()>,
     /// Connect to the master's two ports.
     dial: Dial,
     client: Client,
@@ -114,6 +116,7 @@ impl Replication {
             truncated_bytes: AtomicU64::new(0),
             from_master: Mutex::default(),
             sharing: Mutex::default(),
+            deleting: tokio::sync::Mutex::default(),
             dial: options.dial.clone(),
             client: Client::new(options),
             certificate_name: format!("{}.broker.signpost", name.to_ascii_lowercase()),
