@@ -207,7 +207,7 @@ impl Shared {
         // Encrypted connections may show a certificate.
         let shows_proof =
             self.dialer.is_encrypted() || outgoing.headers().contains_key(header::AUTHORIZATION);
-        let attempt = endpoint.attempt(&*self.dialer, &self.options, outgoing, deadline).await;
+        let attempt = endpoint.attempt(&self.dialer, &self.options, outgoing, deadline).await;
         let raw = match attempt {
             Ok(raw) => raw,
             Err(cause) => {

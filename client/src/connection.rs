@@ -3,6 +3,10 @@
 //! This client has its own pool of hyper's connections, because it must know whether a request had been given to a
 //! connection when it failed. If not, the request has surely not been executed. Otherwise it may have been.
 
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
@@ -11,12 +15,18 @@ use hyper::{HeaderMap, Request, StatusCode, header};
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
+use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::options::Options;
 use crate::outcome::{Answer, Cause, Freshness};
 use crate::transport::Dial;
 use crate::types::headers::BACKUP;
+
+/// How long connecting may go on after the connect timeout. Resolvers wait 5 s for each DNS server that is down.
+const SLOW_CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
+/// How many such attempts there may be for one replica. One is not enough, because a long poll may take its connection.
+const SLOW_CONNECTS_MAX: usize = 8;
 
 /// The end of a connection that takes requests.
 type Sender = SendRequest<Full<Bytes>>;
@@ -30,6 +40,7 @@ pub(crate) struct Endpoint {
     pub(crate) authority: String,
     /// Each with the time since which it is idle.
     idle: Mutex<Vec<(Sender, Instant)>>,
+    slow_connects: Semaphore,
 }
 
 /// An answer, whatever its status.
@@ -56,14 +67,19 @@ impl RawAnswer {
 
 impl Endpoint {
     pub(crate) fn new(number: usize, authority: String) -> Self {
-        Self { number, authority, idle: Mutex::new(Vec::new()) }
+        Self {
+            number,
+            authority,
+            idle: Mutex::default(),
+            slow_connects: Semaphore::new(SLOW_CONNECTS_MAX),
+        }
     }
 
     /// Sends `request` and reads the whole answer before `deadline`. After [`Cause::Unreachable`] the request was not sent,
     /// so it was surely not executed. After [`Cause::NoAnswer`] it may have been.
     pub(crate) async fn attempt(
-        &self,
-        dialer: &dyn Dial,
+        self: &Arc<Self>,
+        dialer: &Arc<dyn Dial>,
         options: &Options,
         request: Request<Full<Bytes>>,
         deadline: Instant,
@@ -81,8 +97,8 @@ impl Endpoint {
     }
 
     async fn exchange(
-        &self,
-        dialer: &dyn Dial,
+        self: &Arc<Self>,
+        dialer: &Arc<dyn Dial>,
         options: &Options,
         mut request: Request<Full<Bytes>>,
         sent: &mut bool,
@@ -91,7 +107,11 @@ impl Endpoint {
         loop {
             let (mut sender, pooled) = match self.take_idle(options).await {
                 Some(sender) => (sender, true),
-                None => (self.connect(dialer, options).await?, false),
+                None => match self.connect(dialer, options).await {
+                    Ok(sender) => (sender, false),
+                    // An earlier, slow attempt may have left a connection meanwhile.
+                    Err(cause) => (self.take_idle(options).await.ok_or(cause)?, true),
+                },
             };
             *sent = true;
             let response = match sender.try_send_request(request).await {
@@ -131,17 +151,32 @@ impl Endpoint {
         }
     }
 
-    async fn connect(&self, dialer: &dyn Dial, options: &Options) -> Result<Sender, Cause> {
-        let replica = &self.authority;
-        let not_sent = |why: String| Cause::Unreachable(format!("{replica}: {why}"));
-        let stream = timeout(options.connect_timeout, dialer.dial(replica))
-            .await
-            .map_err(|_elapsed| not_sent("not connected in time".to_owned()))?
-            .map_err(|error| not_sent(error.to_string()))?;
-        let (sender, connection) = http1::handshake(TokioIo::new(stream))
-            .await
-            .map_err(|error| not_sent(error.to_string()))?;
-        let replica = replica.clone();
+    /// Connects within the connect timeout. A slower attempt goes on in the background, and leaves its connection to a
+    /// later request. Otherwise a replica could never be reached while DNS, for example, takes longer than that timeout.
+    async fn connect(
+        self: &Arc<Self>,
+        dialer: &Arc<dyn Dial>,
+        options: &Options,
+    ) -> Result<Sender, Cause> {
+        let mut opening = Box::pin(Arc::clone(self).open(Arc::clone(dialer)));
+        let opened = timeout(options.connect_timeout, &mut opening).await.unwrap_or_else(|_| {
+            let (endpoint, options) = (Arc::clone(self), options.clone());
+            tokio::spawn(async move {
+                if let Ok(_permit) = endpoint.slow_connects.try_acquire()
+                    && let Ok(Ok(sender)) = timeout(SLOW_CONNECT_TIMEOUT, opening).await
+                {
+                    endpoint.put_idle(sender, &options);
+                }
+            });
+            Err(io::Error::other("not connected in time"))
+        });
+        opened.map_err(|why| Cause::Unreachable(format!("{}: {why}", self.authority)))
+    }
+
+    async fn open(self: Arc<Self>, dialer: Arc<dyn Dial>) -> io::Result<Sender> {
+        let stream = TokioIo::new(dialer.dial(&self.authority).await?);
+        let (sender, connection) = http1::handshake(stream).await.map_err(io::Error::other)?;
+        let replica = self.authority.clone();
         tokio::spawn(async move {
             // The caller gets this error from the sender, too.
             if let Err(error) = connection.await {

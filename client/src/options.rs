@@ -18,7 +18,7 @@ pub struct Options {
     /// One attempt at one replica.
     #[default(Duration::from_secs(1))]
     pub attempt_timeout: Duration,
-    /// Connecting to one replica.
+    /// How long an attempt waits for a new connection. One that is made later serves the next attempt.
     #[default(Duration::from_millis(500))]
     pub connect_timeout: Duration,
     /// A read without an answer after this time is also sent to another replica.

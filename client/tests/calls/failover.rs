@@ -56,6 +56,22 @@ async fn without_any_replica_a_call_fails_definitely_at_its_deadline() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn replicas_are_reached_although_connecting_takes_longer_than_an_attempt() {
+    for replicas in [1, 3] {
+        let (fake, client) = with_client(cluster_with_route(replicas));
+        (0..replicas).for_each(|n| fake.set_mode(n, Mode::SlowToConnect));
+        let client = client.with_timeout(Duration::from_millis(3_500));
+        tokio::select! {
+            biased;
+            ended = client.routes_after(["t"], u64::MAX, Duration::from_secs(25), ReadMode::Local) => {
+                panic!("the long poll keeps its connection: {ended:?}")
+            }
+            put = client.put_kv("n", "k", "v", None) => put.expect("a late connection is used"),
+        };
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_proxy_removes_no_replica() {
     let (fake, client) = with_client(cluster_with_route(3));
     fake.script(0, [Scripted::status(421)]);

@@ -33,6 +33,8 @@ pub enum Mode {
     Hung,
     /// Executes requests, then closes without an answer.
     Mute,
+    /// Connecting to it takes two seconds, as with slow DNS.
+    SlowToConnect,
 }
 
 /// An answer given instead of the real one.
@@ -202,6 +204,9 @@ impl Dial for FakeCluster {
         Box::pin(async move {
             let number = authority.strip_prefix('r').and_then(|rest| rest.strip_suffix(":1"));
             let replica: usize = number.and_then(|n| n.parse().ok()).expect("a fake's name");
+            if self.state().replicas.get(replica).is_some_and(|of| of.mode == Mode::SlowToConnect) {
+                tokio::time::sleep(Duration::from_secs(2)).await;
+            }
             match self.state().replicas.get_mut(replica) {
                 Some(known) if known.mode != Mode::Dead => known.connections_accepted += 1,
                 _ => return Err(io::ErrorKind::ConnectionRefused.into()),
