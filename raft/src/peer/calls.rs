@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{io, iter, mem};
 
+use bytes::Bytes;
 use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
@@ -236,7 +237,9 @@ async fn exchange(
             }
             waiting.insert(last_id, call.answer);
             silence_max = silence_max.max(SILENCE_MAX + large::time_for(call.encoded.len()));
-            timeout(silence_max, frames.send_encoded(last_id, &call.encoded)).await??;
+            let on_frame = &mut |frame| deliver(frame, &mut waiting);
+            timeout(silence_max, frames.send_encoded(last_id, &call.encoded, Some(on_frame)))
+                .await??;
         }
         tokio::select! {
             call = calls.recv() => match call {
@@ -244,10 +247,7 @@ async fn exchange(
                 None => return Ok(()),
             },
             frame = frames.next() => {
-                let (id, bytes) = frame?.ok_or(io::ErrorKind::ConnectionReset)?;
-                if let Some(answer) = waiting.remove(&id) {
-                    answer.send(Ok(decode(&bytes)?)).ok();
-                }
+                deliver(frame?, &mut waiting)?;
                 unanswered_since = (!waiting.is_empty()).then(Instant::now);
             }
             _ = pings.tick() => {
@@ -260,11 +260,24 @@ async fn exchange(
                     if since.elapsed() > silence_max {
                         return Err(io::ErrorKind::TimedOut.into());
                     }
-                    timeout(silence_max, frames.send_encoded(PING_ID, &ping)).await??;
+                    let on_frame = &mut |frame| deliver(frame, &mut waiting);
+                    timeout(silence_max, frames.send_encoded(PING_ID, &ping, Some(on_frame))).await??;
                 }
             }
         }
     }
+}
+
+/// Passes an answer to its caller. Fails if the connection has ended instead.
+fn deliver(
+    frame: Option<(CallId, Bytes)>,
+    waiting: &mut BTreeMap<CallId, ResponseSender>,
+) -> io::Result<()> {
+    let (id, bytes) = frame.ok_or(io::ErrorKind::ConnectionReset)?;
+    if let Some(answer) = waiting.remove(&id) {
+        answer.send(Ok(decode(&bytes)?)).ok();
+    }
+    Ok(())
 }
 
 /// Serves the calls of replica `from` until its connection ends. A later request may be answered first.

@@ -3,7 +3,10 @@
 //! Until the handshake has shown who is at the other end, frames must be small. The length is checked before memory
 //! is allocated.
 
+use std::future::poll_fn;
 use std::io;
+use std::pin::pin;
+use std::task::{Poll, ready};
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
@@ -33,6 +36,9 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The number of a request on its connection. The answer has the same number.
 pub(crate) type CallId = u64;
 
+/// Takes what [`Frames::next`] returns.
+type OnFrame<'f> = &'f mut (dyn FnMut(Option<(CallId, Bytes)>) -> io::Result<()> + Send);
+
 /// A connection that is read and written in frames. A read can be cancelled without losing data.
 pub(crate) struct Frames {
     framed: Framed<Box<dyn Stream>, LengthDelimitedCodec>,
@@ -58,7 +64,7 @@ impl Frames {
     }
 
     pub(crate) async fn send<T: Serialize>(&mut self, id: CallId, message: &T) -> io::Result<()> {
-        self.send_encoded(id, &encode(message)?).await
+        self.send_encoded(id, &encode(message)?, None).await
     }
 
     /// Sends the answer to a request. Fails with `TimedOut` if the other end does not read it in time.
@@ -66,12 +72,27 @@ impl Frames {
         timeout(ANSWER_TIMEOUT, self.send(id, message)).await?
     }
 
-    pub(crate) async fn send_encoded(&mut self, id: CallId, message: &[u8]) -> io::Result<()> {
+    /// Sends an encoded message. With `on_frame`, this reads while the other end takes no more, and passes on what arrives.
+    /// One of the two ends must do that, or two large messages would block each other.
+    pub(crate) async fn send_encoded(
+        &mut self,
+        id: CallId,
+        message: &[u8],
+        mut on_frame: Option<OnFrame<'_>>,
+    ) -> io::Result<()> {
         let sending = async {
             let mut frame = BytesMut::with_capacity(8 + message.len());
             frame.put_u64(id);
             frame.put_slice(message);
-            self.framed.send(frame.freeze()).await
+            self.framed.feed(frame.freeze()).await?;
+            poll_fn(|context| {
+                while SinkExt::<Bytes>::poll_flush_unpin(&mut self.framed, context)?.is_pending() {
+                    let Some(on_frame) = &mut on_frame else { return Poll::Pending };
+                    on_frame(ready!(pin!(self.next()).poll(context))?)?;
+                }
+                Poll::Ready(io::Result::Ok(()))
+            })
+            .await
         };
         let is_large = message.len() >= LARGE_BYTES;
         poll_blocking_if(is_large, sending).await?;
@@ -133,7 +154,7 @@ mod tests {
         receiver.trust(1);
         let messages = [vec![1; 4 * LARGE_BYTES], vec![2; 100]];
         for (id, message) in (1..).zip(&messages) {
-            sender.send_encoded(id, message).await.expect("sent");
+            sender.send_encoded(id, message, None).await.expect("sent");
         }
         for (id, message) in (1..).zip(messages) {
             assert_eq!(receiver.next().await.expect("received"), Some((id, message.into())));

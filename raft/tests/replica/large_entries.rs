@@ -1,5 +1,6 @@
 //! Commands that take long to write or to apply cost no leader and hold up no read.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{FutureExt as _, try_join_all};
@@ -9,7 +10,7 @@ use signpost_raft::replica::ProposeError;
 use signpost_testkit::wait::throughout;
 use tokio::time::{Instant, sleep};
 
-use crate::cluster::{Cluster, leader, soon, until};
+use crate::cluster::{Cluster, leader, soon, until, until_all_read};
 use crate::machine::{LONG, URGENT};
 
 const ENTRY_BYTES: usize = 16 << 20;
@@ -95,4 +96,14 @@ async fn the_largest_command_is_replicated_and_a_larger_one_is_refused() {
     let refused = leader(&nodes).await.propose(word(COMMAND_BYTES_MAX + 1)).await;
     assert!(matches!(refused, Err(ProposeError::TooLarge(_))));
     leader(&nodes).await.propose(word(COMMAND_BYTES_MAX)).await.expect("it fits");
+}
+
+/// Each is larger than what the sockets can buffer.
+#[tokio::test]
+async fn a_large_call_and_a_large_answer_do_not_block_each_other() {
+    let (_cluster, nodes) = Cluster::patient([1, 2]).simulated().await;
+    until_all_read(&nodes, &["before"]).await;
+    nodes[1].replica.set_call_handler(Arc::new(|_| async { vec![0; 2 * ENTRY_BYTES] }.boxed()));
+    let call = |bytes| nodes[0].replica.call(nodes[1].id(), vec![0; bytes], soon());
+    tokio::try_join!(call(0), call(2 * ENTRY_BYTES)).expect("both are answered");
 }
