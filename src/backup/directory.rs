@@ -17,7 +17,6 @@ use signpost_raft::disk::sled::{DiskOpenError, SledDisk};
 use signpost_raft::recovery::{NewCluster, StoppedReplica};
 use tempfile::TempDir;
 
-use super::file::parent;
 use crate::failure::{Failure, about};
 use crate::serve::namesrv::RAFT_DIR;
 
@@ -121,8 +120,8 @@ pub(super) fn create(dir: &Path, cluster: &NewCluster, backup: &Backup) -> Resul
         let prepared = prepare(dir, cluster, backup)?;
         // This fails if a replica has begun to use the directory meanwhile.
         fs::rename(prepared.path(), dir.join(RAFT_DIR))?;
-        sync(dir)?;
-        sync(parent(dir))
+        // Opening the prepared disk has synced the directories above this one.
+        sync(dir)
     };
     created().map_err(|error| about(dir, error))
 }

@@ -17,8 +17,8 @@ use crate::random::Random;
 
 /// Tells the watched process where to write.
 const DIR: &str = "SIGNPOST_POWER_CUT_DIR";
-/// The names of the data directory and of the file of acknowledgements there.
-const DATA: &str = "data";
+/// The names of the data directory and of the file of acknowledgements there. The watched process has to make both levels.
+const DATA: &str = "new/data";
 const ACKNOWLEDGED: &str = "acknowledged";
 
 /// The process that is watched: a test named `child` of the calling program, which is ignored otherwise.

@@ -27,6 +27,7 @@ pub(super) enum Call {
     Sync { file: i64 },
     Rename { from: String, to: String },
     Unlink { path: String },
+    MakeDirectory { path: String },
     Other,
 }
 
@@ -107,6 +108,7 @@ fn call(name: &str, arguments: &str) -> Call {
         "fsync" | "fdatasync" => Call::Sync { file: file() },
         "rename" => Call::Rename { from: path(field(0)), to: path(field(1)) },
         "unlink" => Call::Unlink { path: path(field(0)) },
+        "mkdir" => Call::MakeDirectory { path: path(field(0)) },
         _ => Call::Other,
     }
 }

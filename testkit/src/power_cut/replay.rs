@@ -41,6 +41,8 @@ pub(super) struct Replay {
     /// the directory was synchronised.
     names: BTreeMap<PathBuf, usize>,
     durable_names: BTreeMap<PathBuf, usize>,
+    /// New directories that a power cut may take away, with all that they hold.
+    unsynced_directories: Vec<PathBuf>,
     open: BTreeMap<i64, OpenFile>,
     acknowledgements: u64,
 }
@@ -132,6 +134,7 @@ impl Replay {
             Call::Unlink { path } => {
                 self.names.remove(Path::new(path));
             }
+            Call::MakeDirectory { path } => self.unsynced_directories.push(path.into()),
             Call::Close { .. } | Call::Other => {}
         }
     }
@@ -166,6 +169,7 @@ impl Replay {
             covered.for_each(|(.., change)| apply(&mut inode.durable, &change));
         } else if let Some(directory) = self.open.get(&file).map(|open| open.path.clone()) {
             let within = |path: &Path| path.parent() == Some(&directory);
+            self.unsynced_directories.retain(|path| !within(path));
             self.durable_names.retain(|path, _| !within(path));
             let names = self.names.iter().filter(|(path, _)| within(path));
             self.durable_names.extend(names.map(|(path, inode)| (path.clone(), *inode)));
@@ -175,9 +179,13 @@ impl Replay {
     /// Writes the data directory as a power cut leaves it.
     pub(super) fn write_image(&self, image: &Path, random: &mut Random) {
         fs::create_dir_all(image).expect("made");
-        let names = if random.one_in(2) { &self.names } else { &self.durable_names };
+        let (names, lost) = match random.one_in(2) {
+            true => (&self.names, &[][..]),
+            false => (&self.durable_names, &self.unsynced_directories[..]),
+        };
+        let is_kept = |path: &Path| !lost.iter().any(|directory| path.starts_with(directory));
         let kind = random.below(4);
-        for (path, inode) in names {
+        for (path, inode) in names.iter().filter(|(path, _)| is_kept(path)) {
             let inode = &self.inodes[*inode];
             let mut content = inode.durable.clone();
             for (_, _, change) in &inode.pending {

@@ -2,6 +2,7 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
@@ -106,8 +107,8 @@ impl SledDiskRows {
     }
 }
 
-/// Synchronises every file in `dir`, `dir` itself, and the directory that names it: without that a
-/// power cut can take a new database away as a whole, however well its rows were synchronised.
+/// Syncs every file in `dir`, `dir` itself, and the directories above it on its file system. Any of them may be new,
+/// and a power cut could then take the whole database away.
 fn sync_directory(dir: &Path) -> io::Result<()> {
     for entry in fs::read_dir(dir)? {
         let path = entry?.path();
@@ -118,9 +119,16 @@ fn sync_directory(dir: &Path) -> io::Result<()> {
         }
         File::open(path)?.sync_all()?;
     }
-    let dir = dir.canonicalize()?;
-    File::open(&dir)?.sync_all()?;
-    dir.parent().map_or(Ok(()), |parent| File::open(parent)?.sync_all())
+    let device = dir.metadata()?.dev();
+    for above in dir.canonicalize()?.ancestors() {
+        match File::open(above) {
+            // This process has not made a directory that it may not read, nor any above it.
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => break,
+            Ok(opened) if opened.metadata()?.dev() != device => break,
+            opened => opened?.sync_all()?,
+        }
+    }
+    Ok(())
 }
 
 /// Why a data directory could not be opened.
