@@ -15,7 +15,8 @@ use crate::table_file::{Table, TableFile};
 struct DeletionTable {
     /// Grows with each change.
     version: i64,
-    /// The physical offset of each topic's last deletion.
+    /// The physical offset of each deletion, under the key `topic offset`. A topic's earlier deletions are kept, because
+    /// its last one may be cut off the log. A key may also be the topic alone.
     deleted_at: BTreeMap<String, i64>,
 }
 
@@ -46,7 +47,7 @@ impl Deletions {
 
     /// Remembers a deletion, durably.
     pub(crate) async fn add(&self, topic: &str, physical_offset: i64) -> Result<(), Refused> {
-        self.0.set(topic, Some(physical_offset)).await
+        self.0.set(&format!("{topic} {physical_offset}"), Some(physical_offset)).await
     }
 
     /// Forgets the deletions from this log offset on, which a slave has cut off.
@@ -58,6 +59,26 @@ impl Deletions {
 
     /// Whether the topic was deleted after the message at this physical offset was stored.
     pub(crate) fn is_deleted_since(&self, topic: &str, physical_offset: i64) -> bool {
-        self.0.look().deleted_at.get(topic).is_some_and(|at| physical_offset < *at)
+        // `!` follows the blank, and every character of a topic's name follows `!`.
+        let of_topic = topic.to_owned()..format!("{topic}!");
+        self.0.look().deleted_at.range(of_topic).any(|(_, at)| physical_offset < *at)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_deletion_that_is_cut_off_leaves_the_one_before_it() {
+        let dir = tempfile::tempdir().unwrap();
+        let deletions = Deletions::open(dir.path().join("deleted"), 0, 0).unwrap();
+        for (topic, offset) in [("T", 100), ("T%", 140), ("T", 200)] {
+            deletions.add(topic, offset).await.unwrap();
+        }
+        let deleted = || [50, 120].map(|offset| deletions.is_deleted_since("T", offset));
+        assert_eq!(deleted(), [true, true]);
+        deletions.forget_from(150).await.unwrap();
+        assert_eq!(deleted(), [true, false]);
     }
 }
