@@ -241,6 +241,9 @@ impl BrokerConfig {
             return error("id", format!("{why} (got {})", self.id));
         }
         self.check_replication()?;
+        if self.lease_ttl.is_some_and(|ttl| ttl.as_millis() == 0) {
+            return error("lease-ttl", "must be above 0; leave it out for the default".into());
+        }
         for (option, name) in [("cluster", &self.cluster), ("name", &self.name)] {
             names::check(name).or_else(|problem| error(option, problem))?;
         }
@@ -312,6 +315,7 @@ pub(crate) mod tests {
             ("--replicate=sync;--ha-advertise=0.0.0.0:1", "ha-advertise"),
             ("--replicate=sync;--slave-reads-behind=1GiB", "slave-reads-behind"),
             ("--id=1", "id"),
+            ("--lease-ttl=0s", "lease-ttl"),
             ("--min-in-sync=2", "min-in-sync"),
             ("--ha-listen=h:1", "ha-listen"),
             ("--slave-reads", "slave-reads"),
