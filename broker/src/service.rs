@@ -105,6 +105,15 @@ impl Service {
         }
     }
 
+    /// Changes the offsets of a topic, unless it was deleted meanwhile. The next topic of its name would begin at them.
+    pub(crate) fn change_offsets(
+        &self,
+        topic: &str,
+        change: impl FnOnce(&Offsets) -> Result<(), Refused>,
+    ) -> Result<(), Refused> {
+        self.topics.block_removal(topic).map_or(Ok(()), |_removal_blocked| change(&self.offsets))
+    }
+
     /// A topic that a consumer group needs, created with this many queues if it does not exist.
     pub(crate) async fn ensure_topic(&self, topic: &str, queues: u32) -> Result<Topic, Refused> {
         if let Some(known) = self.topics.get(topic) {

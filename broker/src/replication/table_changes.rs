@@ -51,7 +51,7 @@ impl Service {
         topic: &str,
         offsets: &BTreeMap<i32, i64>,
     ) -> Result<(), Refused> {
-        self.offsets.reset(group, topic, offsets)?;
+        self.change_offsets(topic, |table| table.reset(group, topic, offsets))?;
         self.held.wake(topic, None);
         let current = |id: &i32| Some((*id, self.offsets.get(group, topic, *id)?));
         for queues in Vec::from_iter(offsets.keys().copied()).chunks(RESET_QUEUES_MAX) {

@@ -64,7 +64,8 @@ impl Service {
         let commits = header.has(sys_flag::COMMIT_OFFSET) && header.has(sys_flag::SUSPEND);
         // A negative offset means that the consumer knows none. It must not replace the group's progress.
         if commits && header.commit_offset >= 0 {
-            self.offsets.commit(&pull.group, &pull.topic, pull.queue_id, header.commit_offset)?;
+            let (Pull { group, topic, queue_id, .. }, offset) = (&pull, header.commit_offset);
+            self.change_offsets(topic, |offsets| offsets.commit(group, topic, *queue_id, offset))?;
         }
         // These may be large, and thousands of pulls may wait.
         drop((request, header));

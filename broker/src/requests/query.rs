@@ -68,7 +68,8 @@ impl Service {
         }
         self.groups.ensure(&header.consumer_group).await?;
         let (group, queue_id) = (&header.consumer_group, header.queue_id.cast_signed());
-        self.offsets.commit(group, &header.topic, queue_id, header.commit_offset)?;
+        let (topic, offset) = (&header.topic, header.commit_offset);
+        self.change_offsets(topic, |offsets| offsets.commit(group, topic, queue_id, offset))?;
         if !request.is_oneway() {
             self.offsets.flushed().await?;
         }

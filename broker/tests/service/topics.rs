@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use axum::http::Method;
 use futures_util::future::join_all;
 use serde_json::json;
+use signpost_remoting::pull::sys_flag;
 use signpost_remoting::response::{self, SERVICE_NOT_AVAILABLE, TOPIC_NOT_EXIST};
 use signpost_remoting::send::SendHeader;
 use signpost_testkit::assert_contains;
@@ -43,6 +44,20 @@ async fn a_deleted_topic_stays_deleted_and_one_made_anew_begins_empty() {
     stage.producer().store("T", 0, &["new"]).await;
     assert!(stage.names.tables().topics().contains_key("T"));
     assert_eq!(stage.consumer(&["T"]).await.pull("T", 0, 0).await.bodies(), ["new"]);
+}
+
+#[tokio::test]
+async fn pulls_during_a_deletion_leave_no_progress_for_the_next_topic() {
+    let stage = Stage::start(&["--reads-at-once=1"]).await;
+    stage.producer().store("T", 0, &["old"]).await;
+    let (consumer, operator) = (stage.consumer(&["T"]).await, stage.producer());
+    let mut pull = consumer.pull_header("T", 0, 0);
+    (pull.sys_flag, pull.commit_offset) = (sys_flag::COMMIT_OFFSET | sys_flag::SUSPEND, 1);
+    let keep_pulling = async || while consumer.pull_as(&pull).await.code != TOPIC_NOT_EXIST {};
+    let delete = operator.call(215, &[("topic", "T")]);
+    assert_eq!(tokio::join!(join_all((0..500).map(|_| keep_pulling())), delete).1.code, 0);
+    operator.store("T", 0, &["new"]).await;
+    assert_eq!(consumer.progress("T", "0").await, "0");
 }
 
 #[tokio::test]
