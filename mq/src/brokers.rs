@@ -12,8 +12,12 @@ use signpost_remoting::body::{LockBatch, QueueRef, Subscription};
 use signpost_remoting::broker::{
     ConsumerGroupHeader, GetGroupHeader, OffsetResponseHeader, SendBackHeader, TopicHeader,
 };
-use signpost_remoting::message::{FIXED_BYTES, StoredMessage, unix_ms};
+use signpost_remoting::message::sys_flag::{COMPRESSED, COMPRESSION_MASK};
+use signpost_remoting::message::{
+    DEFAULT_TOPIC, FIXED_BYTES, RETRY_PREFIX, StoredMessage, unix_ms,
+};
 use signpost_remoting::pull::{PullHeader, PullResponse, sys_flag};
+use signpost_remoting::send::SendHeader;
 use signpost_remoting::{
     Client, ClientOptions, ExtFields, RemotingCommand, SigningKey, request, response,
 };
@@ -289,6 +293,27 @@ impl QueueCalls<'_> {
         let ext = header.to_ext().with("unitMode", false).with("bname", &self.queue.broker_name);
         let request = command(request::CONSUMER_SEND_MSG_BACK, ext);
         self.brokers.call(&self.address, request).await.map(drop)
+    }
+
+    /// Sends a copy of a message to the group's dead letters. A broker puts there what is sent to the retry topic with more
+    /// retries than are allowed (RocketMQ `SendMessageProcessor.handleRetryAndDLQ`).
+    pub(crate) async fn send_dead_letter(&self, message: &StoredMessage) -> Result<(), Error> {
+        let header = SendHeader {
+            producer_group: self.group.to_owned(),
+            topic: format!("{RETRY_PREFIX}{}", self.group),
+            default_topic: DEFAULT_TOPIC.to_owned(),
+            default_topic_queue_nums: 1,
+            sys_flag: message.sys_flag & (COMPRESSED | COMPRESSION_MASK),
+            born_timestamp_ms: message.born_timestamp_ms,
+            flag: message.flag,
+            properties: message.properties.clone(),
+            reconsume_times: message.reconsume_times.saturating_add(1).max(1),
+            max_reconsume_times: Some(0),
+            broker_name: Some(self.queue.broker_name.clone()),
+            ..SendHeader::default()
+        };
+        let request = command(request::SEND_MESSAGE_V2, header.encode(request::SEND_MESSAGE_V2));
+        self.brokers.call(&self.address, request.with_body(message.body.clone())).await.map(drop)
     }
 }
 

@@ -11,6 +11,7 @@ use super::Received;
 use super::held::HeldQueue;
 use super::marks::Mark;
 use super::window::Ticket;
+use crate::error::Error;
 
 /// The delay levels that mean something else: the broker chooses the delay, or there is no retry.
 const BROKER_CHOOSES: i32 = 0;
@@ -120,10 +121,18 @@ async fn failed(held: Arc<HeldQueue>, ticket: Ticket, mut message: Received, lev
             // A broker takes back whatever is at that log offset. If the log has lost its end, that is another message.
             // A message of a batch cannot be checked, because its queue offset is not that of its record.
             let (calls, mark) = (held.calls()?, Mark::of(&message.stored));
-            match message.is_of_batch() || mark.replaced_from(&held, &calls).await?.is_none() {
-                true => calls.send_back(header).await.map(|()| true),
-                false => Ok(false),
+            if !message.is_of_batch() && mark.replaced_from(&held, &calls).await?.is_some() {
+                return Ok(false);
             }
+            match calls.send_back(header).await {
+                // The broker may refuse for ever: it has removed the message for its age, or has no room for the
+                // properties that it would add. The queue's progress must still move on.
+                Err(Error::Refused { .. }) if is_dead => {
+                    calls.send_dead_letter(&message.stored).await?
+                }
+                sent => sent?,
+            }
+            Ok(true)
         };
         match sending.await {
             Ok(true) => return held.finish(ticket),

@@ -162,12 +162,16 @@ async fn progress_waits_for_the_oldest(mq: &Client) {
 async fn retries_and_dead_letters(mq: &Client) {
     // Brokers store whole milliseconds.
     let before = SystemTime::now() - Duration::from_millis(1);
-    topic_with(mq, "failing", &["again", "hopeless"]).await;
+    let producer = topic_with(mq, "failing", &["again", "hopeless"]).await;
+    // A broker cannot take this one back, because it would have to add properties.
+    let full = Message::new("failing", "full").with_property("fill", "x".repeat(32_600));
+    producer.send(&full).await.expect("sent");
     let consumer = mq.consumer("retries").subscribe("failing", "*").max_retries(1).start().await;
     let mut consumer = consumer.expect("started");
     let (first, second) = (next(&mut consumer).await, next(&mut consumer).await);
     assert!((before..=SystemTime::now()).contains(&first.stored_at()), "{:?}", first.stored_at());
     let id = first.id();
+    next(&mut consumer).await.dead_letter();
     first.retry_at_level(1);
     second.dead_letter();
     let again = next(&mut consumer).await;
@@ -175,8 +179,8 @@ async fn retries_and_dead_letters(mq: &Client) {
     assert_eq!(again.queue().topic, "%RETRY%retries");
     drop(again);
     consumer.close().await.expect("closed");
-    assert_eq!(stored(mq, "retries", "failing").await, Some(2));
-    assert_eq!(dead_letters(mq, "retries", 2).await, ["again", "hopeless"]);
+    assert_eq!(stored(mq, "retries", "failing").await, Some(3));
+    assert_eq!(dead_letters(mq, "retries", 3).await, ["again", "full", "hopeless"]);
 }
 
 async fn dead_letters(mq: &Client, group: &str, count: usize) -> Vec<String> {
