@@ -105,8 +105,8 @@ pub fn judge(run: &Run) -> Judgement {
     }
     let mut answered = operations.iter().filter(|one| one.answer().is_some());
     let has_written = operations.iter().any(|one| one.is_acknowledged_write());
-    let all_left_out = run.kinds.is_empty() && !run.left_out.is_empty();
-    let all_failed = !run.faults.is_empty() && run.faults.iter().all(|fault| fault.failed);
+    let wants_faults = !run.kinds.is_empty() || !run.left_out.is_empty();
+    let made_none = run.faults.iter().all(|fault| fault.failed);
     let is_idle = |check| results.judged.get(check).is_none_or(|count| *count == 0);
     for (check, applies, why) in [
         ("live_brokers", is_idle("live_brokers"), "no stock broker has registered"),
@@ -114,7 +114,11 @@ pub fn judge(run: &Run) -> Judgement {
         ("agreement", is_idle("agreement"), "there is no journal to replay"),
         ("history", !has_written, "no write was acknowledged"),
         ("sends", !answered.any(|one| one.is_send()), "no send was acknowledged"),
-        ("faults", all_failed || all_left_out, "none of the faults could be made"),
+        (
+            "faults",
+            wants_faults && made_none,
+            "no fault was made: each failed, was left out, or was not due yet",
+        ),
     ] {
         if applies && is_made(check) {
             results.doubt(check, why);

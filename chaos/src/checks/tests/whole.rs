@@ -83,8 +83,9 @@ fn checks_that_need_a_replay_judge_nothing_when_the_replicas_disagree() {
 fn a_run_without_journals_writes_sends_or_faults_is_no_pass() {
     let fault = FaultRecord { failed: true, ..FaultRecord::new(FaultKind::KillAll, None, ms(0)) };
     let left_out = vec![(FaultKind::DiskFull, String::new())];
-    for (faults, left_out) in [(vec![fault], vec![]), (vec![], left_out)] {
-        let mut run = crate::run::Run { faults, left_out, ..Default::default() };
+    for (faults, left_out) in [(vec![fault], vec![]), (vec![], vec![]), (vec![], left_out)] {
+        let kinds = Vec::from_iter(left_out.is_empty().then_some(FaultKind::DiskFull));
+        let mut run = crate::run::Run { kinds, faults, left_out, ..Default::default() };
         run.evidence.operations.push(local(read(None, 1, 0, 1), None));
         let doubts = crate::judge::judge(&run).doubts;
         for check in ["agreement", "history", "sends", "faults"] {
