@@ -72,8 +72,9 @@ const SEEDS: &str = "SIGNPOST_SEEDS";
 const SHORT_END: u64 = 9;
 
 /// What each seed must have seen, or it proves little.
-const LEAST_OF_EACH: [Required; 6] = [
+const LEAST_OF_EACH: [Required; 7] = [
     ("operations", 500),
+    ("log entries", 20),
     ("faults", 10),
     ("leader changes", 2),
     ("writes", 100),

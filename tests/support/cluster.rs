@@ -272,7 +272,7 @@ impl Cluster {
 
     /// All that this replica has said.
     pub(crate) fn log(&self, id: u64) -> String {
-        fs::read_to_string(self.local.log_path(id)).unwrap_or_default()
+        String::from_utf8_lossy(&fs::read(self.local.log_path(id)).unwrap_or_default()).into_owned()
     }
 
     pub(crate) async fn status(&self, id: u64) -> Result<ClusterStatus, String> {
@@ -334,7 +334,7 @@ impl Cluster {
             Some(format!("replica {id} ended by itself: {}", self.local.exit_status(id)?))
         };
         let mut wrong: Vec<String> = self.ids().into_iter().filter_map(ended).collect();
-        self.kill_all();
+        self.ids().into_iter().for_each(|id| drop(self.local.take(id)));
         let allowed = [ALLOWED_ALWAYS, &self.settings.allowed].concat();
         for id in self.ids() {
             let lines = logs::unexpected(&self.log(id), &allowed);

@@ -68,8 +68,9 @@ impl Cluster {
         self.plan_replica(id, self.replica(id).membership);
     }
 
-    /// kill -9.
+    /// kill -9. It must not hide that the replica has crashed.
     pub(crate) fn kill(&self, id: u64) {
+        assert_eq!(self.local.exit_status(id), None, "replica {id} ended by itself");
         self.take(id).kill();
     }
 
@@ -88,7 +89,8 @@ impl Cluster {
 
     /// kill -9 of all.
     pub(crate) fn kill_all(&self) {
-        self.ids().into_iter().for_each(|id| drop(self.local.take(id)));
+        let started = self.ids().into_iter().filter(|id| self.local.pid(*id).is_some());
+        started.for_each(|id| self.kill(id));
     }
 
     /// SIGSTOP.
