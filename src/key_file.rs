@@ -125,9 +125,10 @@ fn scalar(text: &str) -> Result<String, String> {
             let quoted = text[1..].split_once('\'').filter(|(_, rest)| !rest.starts_with('\''));
             quoted.map(|(value, _)| value.to_owned())
         }
-        // A comment begins after a blank.
+        // A comment begins after a blank or a tab.
         Some(first) if !"&*!|>%@`{[#".contains(first) => {
-            Some(text.split(" #").next().unwrap_or(text).trim_end().to_owned())
+            let comment = [" #", "\t#"].iter().filter_map(|mark| text.find(mark)).min();
+            Some(text[..comment.unwrap_or(text.len())].trim_end().to_owned())
         }
         _ => None,
     };
@@ -172,7 +173,7 @@ accounts:
             "## suggested format\n\n- accessKey: ak\n  secretKey: s3cret#1   # rotated\n  admin: true\n",
             "secretKey: \"s3cret#1\"\r\naccessKey: 'ak'\r\n",
             "accessKey=ak\nsecretKey=s3cret#1\n",
-            "rocketmq:\n  config:\n    accessKey: ak\n    secretKey: s3cret#1\n",
+            "rocketmq:\n  config:\n    accessKey: ak\t# prod\n    secretKey: s3cret#1\n",
             "{\"accessKey\":\"ak\",\"secretKey\":\"s3cret#1\"}",
             "brokerName=a\ninnerClientAuthenticationCredentials={\"accessKey\":\"ak\",\"secretKey\":\"s3cret#1\"}\n",
         ] {
