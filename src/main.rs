@@ -104,7 +104,7 @@ fn run(cli: Cli, conflicts: &[String]) -> Result<u8, Failure> {
 /// Does what was asked for, and returns the exit code.
 async fn dispatch(cli: Cli) -> Result<u8, Failure> {
     let format = cli.global.output;
-    let target = cli.command.target().cloned();
+    let target = cli.command.target();
     // A producer learns of routes or does not, whatever the replicas answer.
     let tells_answers = !matches!(cli.command, Command::Produce(_));
     let ended = match cli.command {

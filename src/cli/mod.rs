@@ -120,23 +120,23 @@ impl Command {
     }
 
     /// The name cluster that a short command asks over HTTP.
-    pub(crate) fn target(&self) -> Option<&target::Target> {
+    pub(crate) fn target(&self) -> Option<target::Target> {
         match self {
-            Command::Produce(options) => Some(&options.target),
-            Command::Consume(options) => Some(&options.target),
-            Command::Consumers(options) => Some(&options.target),
-            Command::Route(options) => Some(&options.target),
-            Command::Explain(options) => Some(&options.target),
-            Command::History(options) => Some(&options.target),
-            Command::Drain(options) => Some(&options.target),
-            Command::Topic(options) => Some(&options.target),
-            Command::Brokers(options) => Some(&options.target),
-            Command::Groups(options) => Some(&options.target),
-            Command::Cluster(options) => Some(&options.target),
-            Command::Status(target) => Some(target),
-            Command::Access(options) => Some(&options.target),
-            Command::Backup(options) => options.target(),
-            Command::Migrate(options) => Some(&options.target),
+            Command::Produce(options) => Some(options.target.clone()),
+            Command::Consume(options) => Some(options.target.clone()),
+            Command::Consumers(options) => Some(options.target.clone()),
+            Command::Route(options) => Some(options.target()),
+            Command::Explain(options) => Some(options.target.clone()),
+            Command::History(options) => Some(options.target.clone()),
+            Command::Drain(options) => Some(options.target.clone()),
+            Command::Topic(options) => Some(options.target.clone()),
+            Command::Brokers(options) => Some(options.target.clone()),
+            Command::Groups(options) => Some(options.target.clone()),
+            Command::Cluster(options) => Some(options.target.clone()),
+            Command::Status(target) => Some(target.clone()),
+            Command::Access(options) => Some(options.target.clone()),
+            Command::Backup(options) => options.target().cloned(),
+            Command::Migrate(options) => Some(options.target.clone()),
             _ => None,
         }
     }

@@ -18,7 +18,7 @@ pub(crate) struct RouteArgs {
     #[command(flatten)]
     topic: Topic,
     #[command(flatten)]
-    pub(crate) target: Target,
+    target: Target,
     #[command(flatten)]
     freshness: Freshness,
     /// Ask this replica only; with --watch, other members take over when it fails
@@ -27,6 +27,14 @@ pub(crate) struct RouteArgs {
     /// Go on showing the route whenever it changes, until Ctrl-C
     #[arg(long)]
     watch: bool,
+}
+
+impl RouteArgs {
+    pub(crate) fn target(&self) -> Target {
+        let mut target = self.target.clone();
+        target.namesrv = self.replica.clone().map_or(target.namesrv, |replica| vec![replica]);
+        target
+    }
 }
 
 /// What programs get.
@@ -99,11 +107,7 @@ fn permission(perm: u32) -> String {
 
 /// Shows the route, once or whenever it changes.
 pub(crate) async fn run(options: &RouteArgs, format: Format) -> Result<u8, Failure> {
-    let mut target = options.target.clone();
-    if let Some(replica) = &options.replica {
-        target.namesrv = vec![replica.clone()];
-    }
-    let (client, topic) = (target.client()?, options.topic.name());
+    let (client, topic) = (options.target().client()?, options.topic.name());
     if options.watch {
         return watch(&client, topic, format).await;
     }
