@@ -1,5 +1,7 @@
 //! What commands print: tables for people, JSON for programs. To stdout; everything else (logs,
 //! progress, errors) goes to stderr, so that a pipe carries answers only.
+//!
+//! Clients choose names, and replicas and brokers send texts. So control characters are escaped here, for all commands.
 
 use std::fmt;
 use std::io::{self, Write as _};
@@ -7,6 +9,8 @@ use std::io::{self, Write as _};
 use clap::ValueEnum;
 use serde::Serialize;
 use signpost_client::types::Written;
+
+use crate::text::{escaped, printable};
 
 /// Who reads the answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -34,7 +38,7 @@ pub(crate) fn streamed<T: Serialize + ?Sized>(
     for_people: impl FnOnce() -> String,
 ) -> io::Result<bool> {
     match format {
-        Format::Table => write(&for_people()),
+        Format::Table => write(&plain_lines(&for_people())),
         Format::Json => write(&(serde_json::to_string(value)? + "\n")),
     }
 }
@@ -66,7 +70,11 @@ pub(crate) fn line(line: impl fmt::Display) {
 
 /// A line to stderr.
 pub(crate) fn complain(line: impl fmt::Display) {
-    let _ = writeln!(io::stderr().lock(), "{line}");
+    let _ = writeln!(io::stderr().lock(), "{}", plain_lines(&line.to_string()));
+}
+
+fn plain_lines(text: &str) -> String {
+    escaped(text, |letter| letter.is_control() && letter != '\n')
 }
 
 /// Columns, aligned to the left, two blanks between them.
@@ -81,7 +89,7 @@ impl<const N: usize> Table<N> {
 
     /// Adds a row; an empty cell is shown as `-`.
     pub(crate) fn row(&mut self, cells: [&dyn fmt::Display; N]) {
-        let cells = cells.map(ToString::to_string);
+        let cells = cells.map(|cell| printable(&cell.to_string()));
         self.rows.push(cells.map(|cell| if cell.is_empty() { "-".to_owned() } else { cell }));
     }
 }
@@ -96,8 +104,11 @@ impl<const N: usize> fmt::Display for Table<N> {
         let width = |column: usize| self.rows.iter().map(|row| row[column].chars().count()).max();
         let widths: Vec<usize> = (0..N).filter_map(width).collect();
         for row in &self.rows {
-            let cells = row.iter().zip(&widths);
-            let line: String = cells.map(|(cell, width)| format!("{cell:<width$}  ")).collect();
+            // A width in a format string would panic above 65,535.
+            let padded = |(cell, width): (&String, &usize)| {
+                cell.clone() + &" ".repeat(width - cell.chars().count() + 2)
+            };
+            let line: String = row.iter().zip(&widths).map(padded).collect();
             writeln!(f, "{}", line.trim_end())?;
         }
         Ok(())
@@ -116,5 +127,8 @@ mod tests {
         table.row([&12, &"", &"é"]);
         let expected = "ID  ROLE    HTTP\n1   leader  127.0.0.1:8876\n12  -       é\n";
         assert_eq!(table.to_string(), expected);
+        let long = "x".repeat(70_000);
+        table.row([&3, &"\x1b[2J\n", &long]);
+        assert!(table.to_string().ends_with(&format!("\n3   \\u{{1b}}[2J\\n  {long}\n")));
     }
 }

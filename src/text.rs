@@ -79,6 +79,13 @@ pub(crate) fn escaped(text: &str, is_unsafe: impl Fn(char) -> bool) -> String {
     shown
 }
 
+/// A text from outside, without the characters that a terminal would obey.
+pub(crate) fn printable(text: &str) -> String {
+    let sets_direction =
+        |letter| matches!(letter, '\u{202A}'..='\u{202E}' | '\u{2066}'..='\u{2069}');
+    escaped(text, |letter| letter.is_control() || sets_direction(letter))
+}
+
 const SHORT_LIST_ITEMS: usize = 10;
 
 /// The first few items, each on a new line, and how many more there are. `None` means that there are none.

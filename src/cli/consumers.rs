@@ -71,8 +71,8 @@ fn overview(groups: &[GroupStatus]) -> String {
     for group in groups {
         let topics = group.queues.iter().map(|one| one.queue.topic.as_str());
         let topics = topics.filter(|topic| !topic.starts_with(RETRY_PREFIX));
-        let topics = shown(&topics.sorted().dedup().join(","));
-        table.row([&shown(&group.group), &group.members.len(), &group.lag(), &topics]);
+        let topics = topics.sorted().dedup().join(",");
+        table.row([&group.group, &group.members.len(), &group.lag(), &topics]);
     }
     table.to_string()
 }
@@ -80,17 +80,12 @@ fn overview(groups: &[GroupStatus]) -> String {
 fn details(group: &GroupStatus) -> String {
     let mut members = Table::new(["MEMBER", "ADDRESS"]);
     for one in &group.members {
-        members.row([&shown(&one.client_id), &shown(&one.address)]);
+        members.row([&one.client_id, &one.address]);
     }
     let mut queues = Table::new(["TOPIC", "BROKER", "QUEUE", "PROGRESS", "END", "LAG"]);
     for one in &group.queues {
-        let (topic, broker) = (shown(&one.queue.topic), shown(&one.queue.broker_name));
-        queues.row([&topic, &broker, &one.queue.queue_id, &one.progress, &one.end, &one.lag()]);
+        let (topic, broker) = (&one.queue.topic, &one.queue.broker_name);
+        queues.row([topic, broker, &one.queue.queue_id, &one.progress, &one.end, &one.lag()]);
     }
     format!("{members}\n{queues}")
-}
-
-/// Clients choose their own ids, so nothing in them may command the terminal.
-fn shown(text: &str) -> String {
-    text.escape_debug().to_string()
 }

@@ -26,7 +26,7 @@ use crate::backup::file_to_write;
 use crate::cli::target::Target;
 use crate::failure::Failure;
 use crate::output::Format;
-use crate::text::escaped;
+use crate::text::printable;
 
 /// The most letters that are shown of a name or a value.
 const LETTERS_MAX: usize = 300;
@@ -157,14 +157,7 @@ fn shortened(text: &str) -> String {
     }
 }
 
-/// A text from outside, without the characters that a terminal would obey.
-fn printable(text: &str) -> String {
-    let sets_direction =
-        |letter| matches!(letter, '\u{202A}'..='\u{202E}' | '\u{2066}'..='\u{2069}');
-    escaped(text, |letter| letter.is_control() || sets_direction(letter))
-}
-
-/// Both, for a text from outside that goes into a message.
+/// A text from outside, shortened and printable, for a message.
 fn excerpt(text: &str) -> String {
     printable(&shortened(text))
 }

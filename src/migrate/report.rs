@@ -224,9 +224,8 @@ impl fmt::Display for Report {
             let known = |count: usize| cell(server.problem.is_none().then_some(count));
             let [brokers, topics, kv] =
                 [server.brokers, server.topics, server.kv_values].map(known);
-            let problem = cell(server.problem.as_deref().map(printable));
-            let address = printable(&server.address);
-            servers.row([&address, &server.side, &brokers, &topics, &kv, &problem]);
+            let problem = cell(server.problem.as_ref());
+            servers.row([&server.address, &server.side, &brokers, &topics, &kv, &problem]);
         }
         writeln!(f, "{servers}")?;
         self.differences.iter().try_for_each(|difference| difference.fmt(f))?;
