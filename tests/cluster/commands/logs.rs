@@ -1,7 +1,7 @@
 //! A service goes on whatever becomes of its log: with a reader that has ended, a full disk, and a
 //! reader that does not read, replicas elect, serve, and stop when they are told to.
 
-use std::fs::{self, File};
+use std::fs;
 
 use signpost_local::log::LogOutput;
 
@@ -39,8 +39,6 @@ async fn a_replica_serves_although_its_journal_is_damaged() {
     let journal = cluster.path("zeros after a power cut");
     fs::write(&journal, [0; 4096]).expect("written");
     cluster.give_option(1, "journal", journal.display());
-    // The journals of all replicas are compared at the end.
-    File::create(cluster.journal(1)).expect("created");
     cluster.start_all().await;
     cluster.put("key", "").await;
     cluster.same_everywhere("/v1/kv/test/key", |seen| seen.status == 200).await;
