@@ -5,8 +5,10 @@ import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.ArrayList;
+import java.util.HashMap;
 import java.util.HexFormat;
 import java.util.List;
+import java.util.Map;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.atomic.AtomicInteger;
 
@@ -59,7 +61,7 @@ public final class Exchange {
     private static final AtomicInteger FILES = new AtomicInteger();
 
     private DefaultMQProducer producer;
-    private final List<DefaultMQPushConsumer> consumers = new ArrayList<>();
+    private final Map<String, DefaultMQPushConsumer> consumers = new HashMap<>();
 
     private Exchange(DefaultMQProducer producer) {
         this.producer = producer;
@@ -118,14 +120,7 @@ public final class Exchange {
             }
             case "whole" -> whole(order);
             case "listen" -> listen(order[1], order[2], order[3], Integer.parseInt(order[4]), order[5]);
-            case "hush" -> {
-                for (DefaultMQPushConsumer consumer : List.copyOf(consumers)) {
-                    if (consumer.getConsumerGroup().equals(order[1])) {
-                        consumer.shutdown();
-                        consumers.remove(consumer);
-                    }
-                }
-            }
+            case "hush" -> consumers.remove(order[1]).shutdown();
             default -> throw new IllegalArgumentException(order[0]);
         }
     }
@@ -215,7 +210,7 @@ public final class Exchange {
                     : ConsumeConcurrentlyStatus.RECONSUME_LATER);
         }
         consumer.start();
-        consumers.add(consumer);
+        consumers.put(group, consumer);
     }
 
     /** Says what came; whether it can be consumed. */
