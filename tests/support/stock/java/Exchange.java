@@ -104,12 +104,9 @@ public final class Exchange {
             case "ordered" -> {
                 for (int n = 0; n < Integer.parseInt(order[4]); n++) {
                     String body = order[3] + "-" + n;
-                    SendResult result = producer.send(
-                        new Message(order[1], bytes(body)),
-                        (queues, message, shard) ->
-                            queues.get(Math.floorMod((int) shard, queues.size())),
-                        Integer.parseInt(order[2]));
-                    sent(body, result);
+                    Message message = new Message(order[1], bytes(body));
+                    Integer shard = Integer.valueOf(order[2]);
+                    sent(body, producer.send(message, new SelectMessageQueueByHash(), shard));
                 }
             }
             case "codec" -> {
