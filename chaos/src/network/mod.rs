@@ -88,7 +88,6 @@ impl Network {
         match self {
             Network::Namespaces(namespaces) => namespaces.add(id).await,
             Network::Proxies(proxies) => {
-                proxies.close(id).await;
                 let plan = ReplicaPlan::on_loopback(&mut proxies.ports.lock())?;
                 Ok(ReplicaPlan { peer_listen: Some(self.own_address()?), ..plan })
             }
