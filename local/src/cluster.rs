@@ -229,17 +229,16 @@ impl LocalCluster {
         self.process(process, |process| !process.is_paused).unwrap_or(false)
     }
 
-    /// Kills a process with SIGKILL. Returns whether there was one.
-    pub async fn kill(&self, process: impl Into<ProcessName>) -> bool {
-        let Some(mut process) = self.take(process) else { return false };
+    /// Kills a process with SIGKILL.
+    pub async fn kill(&self, process: impl Into<ProcessName>) {
+        let Some(mut process) = self.take(process) else { return };
         process.kill().await;
-        true
     }
 
-    /// Stops a process with SIGTERM, or SIGKILL if it takes too long. Returns how it ended.
-    pub async fn stop(&self, process: impl Into<ProcessName>) -> Option<ExitStatus> {
-        let taken = self.take(process);
-        taken?.stop(STOP_GRACE).await
+    /// Stops a process with SIGTERM, or SIGKILL if it takes too long.
+    pub async fn stop(&self, process: impl Into<ProcessName>) {
+        let Some(mut process) = self.take(process) else { return };
+        process.stop(STOP_GRACE).await;
     }
 
     /// Pauses a process with SIGSTOP, and waits until all its threads have stopped. Returns whether there was
