@@ -101,7 +101,7 @@ async fn a_change_that_arrives_late_changes_nothing() {
 #[tokio::test]
 async fn without_automatic_creation_only_operators_create_topics() {
     let stage = Stage::start(&["--auto-create-topics=false"]).await;
-    stage.names.until("registered", |tables| !tables.registrations.is_empty()).await;
+    stage.names.until_registered(1).await;
     let registered = stage.names.tables().registrations[0].topics.clone();
     assert!(!registered.contains_key("TBW102"), "nobody is routed here for new topics");
     let producer = stage.producer();
@@ -126,7 +126,7 @@ async fn without_automatic_creation_only_operators_create_topics() {
 async fn queues_beyond_the_known_ones_are_asked_for_before_a_message_is_refused() {
     let stage = Stage::start_knowing(Names::start().await, &["T"], &[]).await;
     let producer = stage.producer();
-    stage.names.until("registered", |tables| !tables.registrations.is_empty()).await;
+    stage.names.until_registered(1).await;
     // The name cluster has four queues, too.
     assert_eq!(producer.send("T", 4, "too early").await.code, 1);
     for queues in [8, 12, 16] {
@@ -142,7 +142,7 @@ async fn queues_beyond_the_known_ones_are_asked_for_before_a_message_is_refused(
 #[tokio::test]
 async fn a_route_that_is_read_only_does_not_take_the_write_permission_for_good() {
     let stage = Stage::start_knowing(Names::start().await, &["T"], &[]).await;
-    stage.names.until("registered", |tables| !tables.registrations.is_empty()).await;
+    stage.names.until_registered(1).await;
     stage.names.set_route("T", &route(8, 4));
     stage.producer().store("T", 7, &["x"]).await;
     for (perm, code) in [(4, response::NO_PERMISSION), (6, 0)] {
