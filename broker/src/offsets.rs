@@ -161,17 +161,16 @@ impl Offsets {
 
     /// The same; the caller tells the member.
     pub(crate) fn take_reset(&self, group: &str, topic: &str, queue_id: i32) -> Option<i64> {
-        self.reset_of(group, topic, queue_id)?;
         let state = &mut *self.state.lock();
         let key = key(topic, group);
         let queues = state.table.resets.get_mut(&key)?;
-        let offset = queues.remove(&queue_id);
+        let offset = queues.remove(&queue_id)?;
         if queues.is_empty() {
             state.table.resets.remove(&key);
         }
         self.has_resets.store(!state.table.resets.is_empty(), Ordering::Release);
         state.dirty = true;
-        offset
+        Some(offset)
     }
 
     /// Returns when all offsets set so far are on disk.
