@@ -99,7 +99,7 @@ pub(crate) fn moved_to(status: &Status, config: &Config) -> Option<String> {
 
 /// Whether the host is localhost, a loopback address or a wildcard address.
 fn is_local(address: &str) -> bool {
-    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+    let host = signpost_tls::address::host_of(address);
     let ip = host.trim_matches(['[', ']']).parse::<IpAddr>();
     host == "localhost" || ip.is_ok_and(|ip| ip.is_loopback() || ip.is_unspecified())
 }
