@@ -217,7 +217,7 @@ impl Service {
         };
         let there = there.map_err(Refused::not_read)?;
         let now_at = self.offsets.get(group, topic, queue_id);
-        // Without force nothing is left out that the group has not had.
+        // Without force, the offset only moves back.
         Ok(now_at.filter(|now_at| !is_force && *now_at < there).unwrap_or(there))
     }
 }

@@ -73,7 +73,7 @@ impl Service {
             // There is no pool of buffers beside the log.
             ("remainTransientStoreBufferNumbs", zero()),
             ("remainHowManyDataToFlush", format!("{} B", stats.unsynced_bytes)),
-            // Of today and yesterday there is nothing to tell but since when the broker runs.
+            // The broker keeps no daily totals, so "today" counts from its start.
             ("msgPutTotalYesterdayMorning", zero()),
             ("msgPutTotalTodayMorning", zero()),
             ("msgPutTotalTodayNow", put.to_string()),

@@ -53,8 +53,8 @@ impl Entry {
 }
 
 /// The third field of a message's queue entry, by its properties `TAGS` and `DELAY`: the hash of its
-/// tag, 0 without one; of a delayed message the time at which it is due.
-/// Source: RocketMQ `CommitLog.checkMessageAndReturnSize`.
+/// tag, 0 without one; of a delayed message the time at which it would be due with RocketMQ's default
+/// levels. Source: RocketMQ `CommitLog.checkMessageAndReturnSize`.
 fn filter_code(message: &StoredMessage, tag: Option<&str>, level: Option<&str>) -> i64 {
     if message.topic == SCHEDULE_TOPIC
         && let Some(Ok(level)) = level.map(str::parse::<usize>)

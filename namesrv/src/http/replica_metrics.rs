@@ -90,7 +90,7 @@ impl ReplicaMetrics {
             ("fences", "Removed identities remembered", tables.fences_len() as u64),
             ("drains", "Broker names that are drained", tables.drains().count() as u64),
             ("groups", "Broker groups whose masters are elected here", groups),
-            ("leases", "Leases kept here; 0 unless it leads", leases as u64),
+            ("leases", "Leases kept here; only the leader renews them", leases as u64),
             ("brake_holds", "Does the mass-expiry brake hold", brake_holds.into()),
             ("waiters", "Topics that reads are waiting for", reads.waiters() as u64),
             ("proposals_in_flight", "Writes in flight", proposals),

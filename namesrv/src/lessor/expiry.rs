@@ -68,7 +68,7 @@ impl Lessor {
             state.reconcile(&view.tables, now);
         }
         // A registration or patch counts as a heartbeat, but it waits while a command with many topics is applied. So its
-        // sender is exempt meanwhile. If it is committed already, the early tables have a new row for the sender.
+        // broker is not overdue while it waits here, or is committed and the early tables show a new row for the broker.
         let early = self.published.load_for(&[], round.index);
         let is_held_up = |key: &BrokerKey| {
             let row_in = |view: &View| view.tables.registration(key).map(Arc::as_ptr);
@@ -154,7 +154,7 @@ impl Lessor {
             Err(ProposeError::NotLeader { .. } | ProposeError::Unknown) => {
                 state.leases.mark_expiry_unknown(&key, epoch, Instant::now());
             }
-            // If it was applied, `observe` has removed the lease. If it was not, the lease goes on.
+            // If it was applied, `LessorState::observe` has removed the lease. If it was not, the lease goes on.
             Ok(_) | Err(_) => {
                 state.leases.cancel_expiry(&key, epoch);
                 if let Some(waiting) = waiting {

@@ -45,7 +45,7 @@ impl NameService {
         (self.liveness.may_dial(&register.key, host) && self.is_one_host(host)).then_some(host)
     }
 
-    /// Before a broker registers over HTTP, this reports the broker to the leader, unless the broker is not callable. The leader
+    /// Before a callable broker registers over HTTP, this tells the leader that it is callable. The leader
     /// then ignores the topics in its registration that were deleted while it was away.
     pub(crate) async fn report_callable(self: &Arc<Self>, register: &Register, deadline: Instant) {
         if let Some(host) = self.callable_host(register) {

@@ -72,9 +72,8 @@ pub(crate) struct WaitForChange {
 pub(crate) struct RouteAnswers {
     /// Each topic's route as RocketMQ's JSON, in the order of the topics. `None` means that the topic does not exist.
     pub(crate) routes: Vec<Option<Bytes>>,
-    /// The index of the last change of any of them. For a deleted topic, the index of the deletion counts. A replica
-    /// forgets deletions below a certain index, the floor. For a topic that does not exist and has no remembered
-    /// deletion, it is the floor.
+    /// The index of the last change of any of them. A topic that does not exist counts with the index of its deletion.
+    /// If this replica remembers none, it counts with the index below which deletions are forgotten.
     pub(crate) modified: Index,
     pub(crate) freshness: Freshness,
 }

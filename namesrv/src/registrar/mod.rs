@@ -30,9 +30,9 @@ impl NameService {
     /// `former` is set only for a stock broker's first registration on a connection. It is the epoch that the broker
     /// last renewed over an earlier connection to the same replica.
     ///
-    /// If `former` is still the live epoch, the broker has restarted or reconnected, so it gets a new epoch. Otherwise
-    /// `former` has no effect. A stock broker has connections to several replicas. If every new
-    /// connection began a new epoch, these connections would keep superseding each other.
+    /// If `former` is still the live epoch and the address is the same, the broker has restarted or reconnected, so it gets
+    /// a new epoch. Otherwise `former` has no effect. A stock broker has connections to several replicas. If every
+    /// new connection began a new epoch, these connections would keep superseding each other.
     ///
     /// [`Topics::without_deleted`](crate::topics::Topics::without_deleted) explains `can_receive_deletions`.
     ///
