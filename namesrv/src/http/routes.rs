@@ -68,9 +68,8 @@ impl ApiState {
         let wait = index.map(|index| WaitForChange { index, until });
         let answers = self.service.reads().routes(topics, &read, wait).await?;
         // A read that has waited is still linearizable: the tables have only become newer since its round.
-        let consistency = read.consistency;
-        let freshness = answers.freshness.clone();
-        let headers = AnswerHeaders { freshness, consistency, modified: Some(answers.modified) };
+        let mut headers = self.headers(answers.index, read.consistency);
+        headers.modified = Some(answers.modified);
         Ok((answers, headers))
     }
 

@@ -34,7 +34,7 @@ use self::waiters::Waiters;
 use crate::concurrency_limit::ConcurrencyLimit;
 use crate::config::NodeConfig;
 use crate::errors::{ServiceError, Unavailable};
-use crate::log::{Freshness, ReadRounds};
+use crate::log::ReadRounds;
 use crate::machine::{PublishedTables, View};
 use crate::routes::Changes;
 use crate::routes::command::Topic;
@@ -75,7 +75,8 @@ pub(crate) struct RouteAnswers {
     /// The index of the last change of any of them. A topic that does not exist counts with the index of its deletion.
     /// If this replica remembers none, it counts with the index below which deletions are forgotten.
     pub(crate) modified: Index,
-    pub(crate) freshness: Freshness,
+    /// The index of the tables that they were read from.
+    pub(crate) index: Index,
 }
 
 /// The reads of one replica.
@@ -274,7 +275,7 @@ impl Reads {
         let route = |topic: &Topic| self.cache.route(topic, RouteForm::PLAIN, view);
         let (routes, changes): (_, Vec<Index>) = topics.iter().map(route).unzip();
         let modified = changes.into_iter().max().unwrap_or(0);
-        RouteAnswers { routes, modified, freshness: self.rounds.freshness(view.applied) }
+        RouteAnswers { routes, modified, index: view.applied }
     }
 }
 
