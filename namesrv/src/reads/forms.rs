@@ -3,8 +3,9 @@
 
 use bytes::Bytes;
 use signpost_remoting::body::json;
+use signpost_remoting::perm::WRITE;
 
-use crate::routes::{BrokerData, RouteView, WRITE};
+use crate::routes::{BrokerData, RouteView};
 
 /// The brokers of a group look each other up through topics with this prefix. These routes show no acting master.
 const SYNC_MEMBER_PREFIX: &str = "rmq_sys_SYNC_BROKER_MEMBER_";

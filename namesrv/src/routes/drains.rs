@@ -6,12 +6,12 @@
 use std::sync::Arc;
 
 use signpost_raft::machine::Index;
+use signpost_remoting::perm::WRITE;
 
 use super::command::{Caller, DrainChange, QueueConfig, Refusal, RouteOutcome};
 use super::kv::ORDER_TOPIC_CONFIG;
 use super::row::{Drain, Name, Row};
 use super::tables::RouteTables;
-use super::topics::WRITE;
 use super::write::replace;
 
 impl RouteTables {

@@ -56,7 +56,6 @@ pub(crate) use self::route::BrokerData;
 pub(crate) use self::row::{BrokerRow, Drain, Name, Registration, Slot};
 pub(crate) use self::tables::KnownBrokers;
 pub use self::tables::RouteTables;
-pub(crate) use self::topics::WRITE;
 
 #[cfg(feature = "fake-log")]
 pub use self::pace::hashes;

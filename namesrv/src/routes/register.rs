@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use signpost_raft::blocking::run_blocking;
 use signpost_raft::machine::Index;
+use signpost_remoting::perm::WRITE;
 
 use super::admission::{Admission, Change};
 use super::changes::RegistrationEvent;
@@ -19,7 +20,6 @@ use super::early::EarlyTables;
 use super::pace::Pace;
 use super::row::{BrokerRow, Name, QueueRow, Registration, Slot};
 use super::tables::RouteTables;
-use super::topics::WRITE;
 use super::write::stored_name;
 
 impl RouteTables {

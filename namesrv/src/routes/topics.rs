@@ -6,16 +6,13 @@
 use std::collections::BTreeMap;
 
 use signpost_raft::machine::Index;
-pub(crate) use signpost_remoting::perm::WRITE;
+use signpost_remoting::perm::{READ, WRITE};
 
 use super::command::{BrokerName, QueueConfig, Refusal, RouteOutcome};
 use super::early::EarlyTables;
 use super::pace::Pace;
 use super::row::{Name, QueueRow};
 use super::tables::RouteTables;
-
-/// Restoring the write permission sets this: read and write. As in RocketMQ, an inherit bit is lost.
-const READ_WRITE: u32 = 6;
 
 /// How a broker name's queues change in all its topics.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -121,7 +118,8 @@ impl RouteTables {
         }
         let writable = change == BrokerQueuesChange::Writable;
         let Some(mut row) = self.queue(topic, broker).cloned() else { return false };
-        row.queues.perm = if writable { READ_WRITE } else { row.queues.perm & !WRITE };
+        // As in RocketMQ, an inherit bit is lost when the write permission is restored.
+        row.queues.perm = if writable { READ | WRITE } else { row.queues.perm & !WRITE };
         self.put_queue(index, topic, broker, row)
     }
 }

@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 
 use signpost_api::TopicConfig;
+use signpost_remoting::perm::WRITE;
 
 use super::pending;
 use crate::answers::QueueChange;
+use crate::routes::RouteTables;
 use crate::routes::command::{BrokerName, QueueConfig};
 use crate::routes::content::topic_hash;
-use crate::routes::{RouteTables, WRITE};
 
 /// The topic's queues on each of these brokers after the change.
 pub(crate) fn changed(
