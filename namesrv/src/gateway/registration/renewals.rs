@@ -68,19 +68,18 @@ pub(in crate::gateway) fn heartbeat(admitted: Admitted<'_>) -> Handled {
 /// Source: RocketMQ 5.3.3 `DefaultRequestProcessor.queryBrokerTopicConfig`.
 pub(in crate::gateway) fn query_version(admitted: Admitted<'_>) -> Handled {
     let Admitted { shared, connection, caller, request } = admitted;
-    let (registrations, connection) = (Arc::clone(&shared.registrations), connection.clone());
+    let BrokerIdentityHeader { broker_name, broker_addr, cluster_name, broker_id } =
+        BrokerIdentityHeader::from_ext(&request.ext)?;
+    let key = BrokerKey { cluster: cluster_name, name: broker_name, id: broker_id };
+    let asked = (!request.body.is_empty()).then(|| DataVersion::from_json(&request.body));
+    let invalid = |error| ServiceError::invalid("body", format!("a data version: {error}"));
+    let asked = asked.transpose().map_err(invalid)?;
+    let renewal = shared.registrations.renew_lease(connection, caller, key.clone(), &broker_addr);
+    let service = Arc::clone(&shared.service);
     let answer = async move {
-        let BrokerIdentityHeader { broker_name, broker_addr, cluster_name, broker_id } =
-            BrokerIdentityHeader::from_ext(&request.ext)?;
-        let key = BrokerKey { cluster: cluster_name, name: broker_name, id: broker_id };
-        let asked =
-            (!request.body.is_empty()).then(|| DataVersion::from_json(&request.body)).transpose();
-        let asked = asked
-            .map_err(|error| ServiceError::invalid("body", format!("a data version: {error}")))?;
-        let is_live =
-            registrations.renew_lease(&connection, caller, key.clone(), &broker_addr).await?;
+        let is_live = renewal.await?;
         let stored = |view: &View| stored_version(view, &key, &broker_addr);
-        let stored = registrations.service.reads().with_local_view(stored)?;
+        let stored = service.reads().with_local_view(stored)?;
         // If only the leader or only this replica knows the broker, it registers again, which does no harm.
         let Some(stored) = stored.filter(|_| is_live) else { return Ok(version_answer(true)) };
         Ok(version_answer(Some(stored) != asked).with_body(stored.to_json(request.version)))

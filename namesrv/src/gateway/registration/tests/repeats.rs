@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use signpost_remoting::body::registration::crc32;
 use signpost_remoting::body::{TopicConfig, TopicQueueMappingInfo};
-use signpost_remoting::response;
+use signpost_remoting::{request, response};
 use signpost_testkit::requests::oneway;
 use signpost_testkit::stock_broker::{Stock, stock};
 use tokio::time::sleep;
@@ -219,6 +219,18 @@ async fn a_heartbeat_renews_and_one_of_nobody_is_answered_too() {
     assert_eq!(wire.ask(Stock::new("b", &[]).heartbeat()).await.code, response::SUCCESS);
     assert_eq!(scene.proposed().len(), 1);
     scene.is_gone_within(Duration::from_secs(200)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_query_of_the_data_version_is_not_overtaken_by_a_later_registration() {
+    let (_scene, stock, mut wires) = with_stock().await;
+    let mut query =
+        stock.unregistration().with_body(stock.body.data_version.to_json(stock.version));
+    query.code = request::QUERY_DATA_VERSION;
+    let wire = wires.to(1);
+    wire.send(query).await;
+    wire.send(oneway(stock.and("V").registration())).await;
+    assert_eq!(wire.receive().await.expect("an answer").ext.get("changed"), Some("false"));
 }
 
 #[tokio::test(start_paused = true)]
