@@ -81,6 +81,7 @@ impl Assembly {
         let service = Arc::new(NameService {
             reads: Reads::new(&config, Arc::clone(&published), Arc::clone(&rounds), stop.clone()),
             topics: Topics::new(liveness.client(), Arc::clone(&published)),
+            controller: Controller::new(liveness.client(), Arc::clone(&published)),
             log,
             rounds,
             published,
@@ -102,7 +103,6 @@ impl Assembly {
             counters: ServiceCounters::default(),
             drains: DrainClocks::default(),
             first_catch_up: SetOnce::new(),
-            controller: Controller::new(liveness.client()),
             liveness,
             tally: Arc::default(),
             stop,

@@ -11,8 +11,9 @@ use signpost_raft::machine::Index;
 use crate::routes::command::{BrokerName, ClusterName};
 use crate::routes::group::{Group, Progress};
 
-/// How many brokers are remembered, in all and of one name. Further ones are not heard.
-const BROKERS_MAX: usize = 50_000;
+/// When this many brokers are remembered, further ones are heard only if they are members of a group.
+pub(super) const BROKERS_MAX: usize = 50_000;
+/// How many brokers of one name are remembered. Further ones are not heard.
 const OF_NAME_MAX: usize = 128;
 /// How long a broker counts as stopping after it has unregistered. A stock broker sends heartbeats for 5 s more.
 const STOPPING_FOR: Duration = Duration::from_secs(30);
@@ -168,6 +169,12 @@ impl Heartbeats {
         self.entries.hasher().hash_one((name, cluster, id, address))
     }
 
+    /// Whether this broker is remembered already, or fewer than [`BROKERS_MAX`] are.
+    pub(super) fn has_room_for(&self, name: &str, beat: &Beat) -> bool {
+        let broker = self.fingerprint(name, &beat.cluster, beat.id, &beat.address);
+        self.entries.len() < BROKERS_MAX || self.entries.contains_key(&broker)
+    }
+
     pub(super) fn hear(&mut self, connection: u64, name: &str, beat: Beat, now: Duration) {
         let broker = self.fingerprint(name, &beat.cluster, beat.id, &beat.address);
         // A member may return at another address.
@@ -175,7 +182,6 @@ impl Heartbeats {
             |entry: &&Entry| entry.beat.id == beat.id && entry.beat.cluster == beat.cluster;
         let last = self.named(name).filter(is_same).max_by_key(|entry| entry.at);
         let before_start = last.and_then(|last| last.next_before_start(connection, beat.progress));
-        let is_full = self.entries.len() >= BROKERS_MAX;
         match self.entries.get_mut(&broker) {
             Some(entry) if entry.connection.is_some_and(|(id, _)| id == connection) => {
                 self.revision += u64::from(!entry.expects(beat.timeout, beat.progress, now));
@@ -184,7 +190,6 @@ impl Heartbeats {
                 return;
             }
             Some(_) => {}
-            None if is_full => return,
             None => {
                 let of_name = self.by_name.entry(name.to_owned()).or_default();
                 if of_name.len() >= OF_NAME_MAX {

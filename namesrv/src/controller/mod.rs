@@ -32,8 +32,8 @@ mod tests;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::Once;
 use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
@@ -50,6 +50,7 @@ use self::roles::RoleWaiters;
 pub(crate) use self::roles::roles_of;
 use crate::keyed_locks::KeyedLocks;
 use crate::liveness::address::host_of;
+use crate::machine::PublishedTables;
 use crate::routes::command::{BrokerKey, BrokerName};
 use crate::service::NameService;
 
@@ -61,6 +62,7 @@ const GAP_MAX: Duration = Duration::from_secs(1);
 /// What one replica keeps to elect masters.
 pub(crate) struct Controller {
     heartbeats: Mutex<Heartbeats>,
+    published: Arc<PublishedTables>,
     /// For how long this replica has run, and when that was counted last.
     clock: Mutex<(Duration, Instant)>,
     memory: Mutex<LeaderMemory>,
@@ -87,9 +89,10 @@ struct LeaderMemory {
 }
 
 impl Controller {
-    pub(crate) fn new(client: Client) -> Self {
+    pub(crate) fn new(client: Client, published: Arc<PublishedTables>) -> Self {
         Self {
             heartbeats: Mutex::default(),
+            published,
             clock: Mutex::new((Duration::ZERO, Instant::now())),
             memory: Mutex::default(),
             locks: KeyedLocks::new(CALLS_MAX, "calls about broker groups"),
@@ -119,8 +122,14 @@ impl Controller {
 
     /// Records that a broker has sent a heartbeat on this connection.
     pub(crate) fn hear(&self, connection: u64, name: &str, beat: Beat) {
+        // A member is heard even if the table is full. Otherwise other brokers could make a live master look dead.
+        let view = self.published.peek();
+        let is_member = view.tables.group(name).is_some_and(|of| of.is_at(beat.id, &beat.address));
         let now = self.now();
-        self.heartbeats.lock().hear(connection, name, beat, now);
+        let mut heartbeats = self.heartbeats.lock();
+        if is_member || heartbeats.has_room_for(name, &beat) {
+            heartbeats.hear(connection, name, beat, now);
+        }
     }
 
     /// Like [`Self::hear`], but for a heartbeat that has not been checked. Returns whether it needs no check, and was

@@ -5,6 +5,7 @@ use signpost_testkit::wait::until_true;
 use super::*;
 use crate::access::{ACCESS_VERSION, Identity};
 use crate::answers::Written;
+use crate::controller::heartbeats::BROKERS_MAX;
 use crate::fake_log::{Proposals, Rounds, Scene, by, registration};
 use crate::routes::command::{Register, RouteCommand};
 
@@ -28,6 +29,17 @@ async fn a_growing_log_is_recorded_at_first_and_then_every_five_minutes() {
         sleep(seconds * SECOND).await;
         assert_eq!(scene.tables().group("a").unwrap().logs.get(&1).copied(), recorded.map(log));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn members_are_heard_even_if_other_brokers_have_filled_the_table_of_heartbeats() {
+    let scene = Scene::new();
+    let controller = &scene.service.controller;
+    (0..=BROKERS_MAX).for_each(|number| controller.hear(1, &number.to_string(), beat(1)));
+    scene.log.apply(RouteCommand::SetClusterVersion(ACCESS_VERSION));
+    scene.log.add_pair(&scene.service, "a", true);
+    let heard = controller.heard_of(&["a".into(), "0".into(), BROKERS_MAX.to_string()]);
+    assert_eq!(Vec::from_iter(heard.iter().map(Vec::len)), [2, 1, 0]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -366,7 +366,7 @@ fn the_late_end_of_a_former_connection_means_nothing() {
 
 #[tokio::test(start_paused = true)]
 async fn time_in_which_a_replica_stood_still_is_no_silence() {
-    let controller = Controller::new(Client::new(Default::default()));
+    let controller = Controller::new(Client::new(Default::default()), Arc::default());
     controller.hear(1, "a", beat(1));
     sleep(60 * SECOND).await;
     assert!(controller.heard_of(&["a".into()])[0][0].is_alive());
