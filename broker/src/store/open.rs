@@ -108,6 +108,7 @@ impl Store {
         let end = replayed.end;
         derived.queues.write().log_end = end;
         // A crash in the middle of a cut leaves a file that ends with the log, as a full segment does, but without a blank.
+        // A segment that cannot be read counts as full, so that one bad sector does not prevent the start.
         let is_unfinished = |segment: &Segment| {
             let whole =
                 || replay(&*disk, options.log_id, log_min, segment.start, &mut |_, _| Ok(()));
