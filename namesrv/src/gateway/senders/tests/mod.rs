@@ -19,10 +19,9 @@ use tokio_util::sync::CancellationToken;
 use crate::access::{AccessMode, AccessRole};
 use crate::answers::ModeChange;
 use crate::config::{NodeConfig, RemotingReads};
-use crate::fake_log::{FakeLog, secrets_key_file};
+use crate::fake_log::{Scene, secrets_key_file};
 use crate::gateway::listener::serve_on;
 use crate::routes::command::RouteCommand;
-use crate::service::NameService;
 
 const SECRET: &str = "not-a-real-secret";
 
@@ -55,9 +54,10 @@ const WRITES: [(i32, [bool; 5]); 17] = [
 ];
 
 /// A replica that leads, with a credential for each caller.
+#[derive(derive_more::Deref)]
 struct SecuredReplica {
-    log: Arc<FakeLog>,
-    service: Arc<NameService>,
+    #[deref]
+    scene: Scene,
     address: String,
     /// One connection in plain text, which all callers share.
     client: Client,
@@ -67,14 +67,14 @@ struct SecuredReplica {
 impl SecuredReplica {
     async fn start(security: PortSecurity, trusted_network: &str) -> Self {
         let file = secrets_key_file(7);
-        let (log, service) = FakeLog::lead(1, |config| {
+        let scene = Scene::with(|config| {
             config.remoting.secrets_key_file = Some(file.path().into());
             config.remoting.trusted_networks = vec![trusted_network.parse().expect("a network")];
             // Lookups take their fast path then, and all other reads the usual one.
             config.remoting.reads = RemotingReads::Local;
         });
-        log.apply(RouteCommand::SetClusterVersion(2));
-        let replica = Self::serve(log, service, security).await;
+        scene.log.apply(RouteCommand::SetClusterVersion(2));
+        let replica = Self::serve(scene, security).await;
         replica.add("reader", AccessRole::Reader, &[]).await;
         replica.add("of-a", AccessRole::Broker, &["C/a"]).await;
         replica.add("of-b", AccessRole::Broker, &["C/b"]).await;
@@ -82,11 +82,11 @@ impl SecuredReplica {
         replica
     }
 
-    async fn serve(log: Arc<FakeLog>, service: Arc<NameService>, security: PortSecurity) -> Self {
+    async fn serve(scene: Scene, security: PortSecurity) -> Self {
         let (listener, address) = signpost_testkit::listen().await;
         let (listener, stop) = (SecuredListener::new(listener, security), CancellationToken::new());
-        tokio::spawn(serve_on(Arc::clone(&service), listener, stop.clone()));
-        Self { log, service, address, client: Client::new(ClientOptions::default()), stop }
+        tokio::spawn(serve_on(Arc::clone(&scene.service), listener, stop.clone()));
+        Self { scene, address, client: Client::new(ClientOptions::default()), stop }
     }
 
     /// One that takes signatures in plain text.
@@ -96,7 +96,7 @@ impl SecuredReplica {
 
     /// Adds a credential with a signing key, and with a certificate of the same name.
     async fn add(&self, name: &str, role: AccessRole, brokers: &[&str]) {
-        let (operator, deadline) = (self.service.by_operator(), self.service.deadline());
+        let (operator, deadline) = (self.operator(), self.deadline());
         let brokers: Vec<String> = brokers.iter().map(|&pattern| pattern.to_owned()).collect();
         operator.put_credential(name.to_owned(), role, &brokers, deadline).await.expect("created");
         let key = signpost_api::SigningKey { access_key: name.into(), secret_key: SECRET.into() };
@@ -106,10 +106,9 @@ impl SecuredReplica {
     }
 
     async fn set_mode(&self, mode: AccessMode, anonymous_reads: bool) {
-        let (operator, deadline) = (self.service.by_operator(), self.service.deadline());
         let anonymous_reads = Some(anonymous_reads);
         let change = ModeChange { mode: Some(mode), anonymous_reads, force: true };
-        operator.change_access_mode(change, deadline).await.expect("changed");
+        self.operator().change_access_mode(change, self.deadline()).await.expect("changed");
     }
 
     /// The shared connection, for requests that are signed with this key.
@@ -133,7 +132,7 @@ impl SecuredReplica {
     }
 
     fn has_topic(&self, topic: &str) -> bool {
-        self.service.reads().view_unchecked().tables.topic(topic).is_some()
+        self.tables().topic(topic).is_some()
     }
 
     async fn end(self) {

@@ -7,7 +7,7 @@ use signpost_tls::{ServerCheck, TlsClient, TlsKeys};
 
 use super::*;
 use crate::access::AccessChange;
-use crate::fake_log::registration;
+use crate::fake_log::{FakeLog, registration};
 
 #[tokio::test]
 async fn a_recorded_lookup_that_comes_back_as_a_deletion_deletes_nothing_in_plain_text() {
@@ -44,9 +44,8 @@ async fn a_wrong_signature_of_a_known_key_is_refused_for_reads_too() {
         assert_eq!(replica.send(&wrong, request).await.code, response::SUCCESS);
     }
     assert_eq!(observed(), 2);
-    let (operator, deadline) = (replica.service.by_operator(), replica.service.deadline());
-    let refused = operator.refused_calls(true, deadline).await.expect("listed").refusals;
-    let calls: Vec<&str> = refused.iter().map(|refused| &*refused.call).collect();
+    let listed = replica.operator().refused_calls(true, replica.deadline()).await.expect("listed");
+    let calls: Vec<&str> = listed.refusals.iter().map(|refused| &*refused.call).collect();
     let note = "(wrong signature of AccessKey admin)";
     assert_eq!(calls, [format!("GET_ROUTEINFO_BY_TOPIC {note}"), format!("PUT_KV_CONFIG {note}")]);
 
@@ -69,8 +68,7 @@ async fn a_key_looks_up_routes_until_it_is_removed() {
     assert_eq!(replica.ask("reader", route("T")).await.code, response::SUCCESS);
     let (credential, label) = ("reader".into(), "key:reader".into());
     let removal = AccessChange::RemoveProof { credential, label };
-    let (operator, deadline) = (replica.service.by_operator(), replica.service.deadline());
-    operator.change_access(removal, deadline).await.expect("removed");
+    replica.operator().change_access(removal, replica.deadline()).await.expect("removed");
     for caller in ["reader", "unknown", ""] {
         assert_eq!(replica.ask(caller, route("T")).await.code, response::NO_PERMISSION, "{caller}");
     }
@@ -124,8 +122,8 @@ async fn over_tls_signatures_and_certificates_tell_who_calls_and_plain_text_does
     ] {
         let answer = replica.send(&client, put(value)).await;
         assert_eq!(answer.code == response::SUCCESS, is_allowed, "{value}: {answer:?}");
-        let view = replica.service.reads().view_unchecked();
-        let stored = view.tables.kv("n", "k").expect("the first one was allowed");
+        let tables = replica.tables();
+        let stored = tables.kv("n", "k").expect("the first one was allowed");
         assert_eq!(*stored.value == *value, is_allowed, "{value}");
     }
 }
@@ -139,9 +137,8 @@ async fn a_replica_without_the_secrets_key_says_that_it_cannot_check_a_signature
     let mut commands = vec![RouteCommand::SetClusterVersion(2)];
     commands.extend(able.log.proposed());
     let (log, service) = FakeLog::lead_with(config, commands);
-    let replica = SecuredReplica::serve(log, service, PortSecurity::Plain).await;
-    let (operator, deadline) = (replica.service.by_operator(), replica.service.deadline());
-    operator.register(registration("a", 1, &["T"]), deadline).await.expect("registered");
+    let replica = SecuredReplica::serve(Scene { log, service }, PortSecurity::Plain).await;
+    replica.register(registration("a", 1, &["T"])).await.expect("registered");
     let read = replica.ask("admin", route("T")).await;
     assert_eq!(read.code, response::SUCCESS, "everybody may read");
     let answer = replica.ask("admin", write(code::DELETE_TOPIC_IN_NAMESRV)).await;

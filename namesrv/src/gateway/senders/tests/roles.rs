@@ -88,7 +88,7 @@ async fn a_repeated_heartbeat_for_the_controller_is_judged_like_the_first() {
     }
     let wrongly = replica.signing("of-a", "another-secret");
     assert_eq!(replica.send(&wrongly, beat()).await.code, response::NO_PERMISSION);
-    let (operator, deadline) = (replica.service.by_operator(), replica.service.deadline());
+    let (operator, deadline) = (replica.operator(), replica.deadline());
     let demoted = operator.put_credential("of-a".to_owned(), AccessRole::Reader, &[], deadline);
     demoted.await.expect("changed");
     assert_eq!(replica.ask("of-a", beat()).await.code, response::NO_PERMISSION);
@@ -109,7 +109,7 @@ async fn a_repeated_heartbeat_is_allowed_neither_by_an_earlier_signature_nor_aft
     assert_eq!(codes("of-a").await, [response::SUCCESS; 3]);
     assert_eq!(codes("").await, [response::NO_PERMISSION; 3]);
 
-    let (operator, deadline) = (replica.service.by_operator(), replica.service.deadline());
+    let (operator, deadline) = (replica.operator(), replica.deadline());
     let network = NewProof::Network("127.0.0.1".to_owned());
     operator.add_proof("of-a".to_owned(), network, deadline).await.expect("added");
     assert_eq!(codes("").await, [response::SUCCESS; 3]);
