@@ -46,9 +46,6 @@ type Result<T, E = Box<dyn std::error::Error + Send + Sync>> = std::result::Resu
 struct Cli {
     #[command(subcommand)]
     scenario: Option<Scenario>,
-    /// Cargo passes it; it has no meaning
-    #[arg(long, global = true, hide = true)]
-    bench: bool,
 }
 
 #[derive(Debug, Subcommand)]
@@ -99,9 +96,11 @@ impl Options {
 
 #[tokio::main]
 async fn main() -> Result<()> {
+    // Cargo appends its own flag for benchmark harnesses.
+    let cli = Cli::parse_from(std::env::args_os().filter(|arg| arg != "--bench"));
     let dir = env!("CARGO_TARGET_TMPDIR").into();
     let short = Options { rounds: 3, lane_ms: 1000, body: 1024, dir };
-    let scenario = Cli::parse().scenario.unwrap_or(Scenario::All(short));
+    let scenario = cli.scenario.unwrap_or(Scenario::All(short));
     report::machine();
     match &scenario {
         Scenario::All(options) => {

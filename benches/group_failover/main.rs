@@ -50,9 +50,6 @@ struct Cli {
     /// Separated by commas [default: all]
     #[arg(long, value_delimiter = ',')]
     cases: Vec<Case>,
-    /// Cargo passes it; it has no meaning
-    #[arg(long, hide = true)]
-    bench: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
@@ -109,7 +106,8 @@ struct Outcome {
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
-    let cli = Cli::parse();
+    // Cargo appends its own flag for benchmark harnesses.
+    let cli = Cli::parse_from(std::env::args_os().filter(|arg| arg != "--bench"));
     let mut systems = chosen(&cli.systems);
     if systems.iter().any(|system| *system != System::Ours) && skipped(&[Need::Java]) {
         systems.retain(|system| *system == System::Ours);
