@@ -14,8 +14,7 @@ const PAUSE: Duration = Duration::from_secs(5);
 
 #[tokio::test]
 async fn a_paused_leader_expires_nobody_who_renews() {
-    let cluster = Cluster::start(Settings::ttl(TTL)).await;
-    let keeper = kept_and_silent(&cluster).await;
+    let (cluster, keeper) = kept_and_silent().await;
     let (leader, term) = cluster.leader().await;
     cluster.pause(leader).await;
     cluster.stay_routed(PAUSE, &["of-kept"]).await;
@@ -29,8 +28,7 @@ async fn a_paused_leader_expires_nobody_who_renews() {
 
 #[tokio::test]
 async fn a_leader_without_followers_expires_nobody_who_tries_to_renew() {
-    let cluster = Cluster::start(Settings::ttl(TTL)).await;
-    let keeper = kept_and_silent(&cluster).await;
+    let (cluster, keeper) = kept_and_silent().await;
     let (_, followers) = cluster.roles().await;
     for follower in &followers {
         cluster.pause(*follower).await;
@@ -70,14 +68,15 @@ async fn a_leader_that_stood_still_in_its_own_term_gives_every_broker_its_full_t
     assert_eq!(cluster.leader().await, (leader, term), "nobody else has led meanwhile");
 }
 
-/// A broker that has renewed; and one that never renews, which proves that the scanner works at all.
-async fn kept_and_silent(cluster: &Cluster) -> LeaseKeeper {
+/// A cluster with a broker that has renewed, and one that never renews, which proves that the scanner works at all.
+async fn kept_and_silent() -> (Cluster, LeaseKeeper) {
+    let cluster = Cluster::start(Settings::ttl(TTL)).await;
     let keeper = keep(cluster.client(), "kept", &["topic", "of-kept"]).await;
     let silent = register(&cluster.client(), "silent", &["topic", "of-silent"], (1, 1)).await;
     silent.expect("registered");
     cluster.until_routed("topic", true).await;
     renewed(&keeper, 1).await;
-    keeper
+    (cluster, keeper)
 }
 
 async fn only_the_kept_is_left(cluster: &Cluster, keeper: &LeaseKeeper) {
