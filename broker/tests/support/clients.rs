@@ -211,12 +211,9 @@ impl Peer {
     pub async fn pull_as(&self, header: &PullHeader) -> Pulled {
         let command = RemotingCommand::request(11).with_ext(header.to_ext());
         let answer = self.ask(command).await;
-        let offsets = match answer.code {
-            response::SUCCESS
-            | response::PULL_NOT_FOUND
-            | response::PULL_RETRY_IMMEDIATELY
-            | response::PULL_OFFSET_MOVED => PullResponse::from_ext(&answer.ext).unwrap(),
-            _ => PullResponse::default(),
+        let offsets = match response::PULLED.contains(&answer.code) {
+            true => PullResponse::from_ext(&answer.ext).unwrap(),
+            false => PullResponse::default(),
         };
         Pulled {
             code: answer.code,
