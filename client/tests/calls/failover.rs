@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use hyper::Method;
 use signpost_client::{CallError, Cause, Client, Dial, Dialing, Options, ReadMode};
+use signpost_testkit::assert_contains;
 use signpost_testkit::name_cluster::{FakeCluster, Mode, Scripted};
 use tokio::time::{Instant, sleep};
 
@@ -104,8 +105,7 @@ async fn a_replica_that_lacks_a_call_is_passed_over_or_said_to_need_an_upgrade()
     let client = || fake.client(Options { admin_token: Some("t".into()), ..Options::default() });
     fake.script(0, vec![Scripted::problem(404, r#","reason":"no-such-path""#); 9]);
     fake.script(1, [unauthorized(), Scripted::problem(503, r#","reason":"no-leader""#)]);
-    let said = client().finish_upgrade().await.unwrap_err().to_string();
-    assert!(said.contains("r0:1") && said.contains("must be upgraded"), "{said}");
+    assert_contains(&client().finish_upgrade().await.unwrap_err(), &["r0:1", "must be upgraded"]);
     client().put_kv("n", "k", "v", None).await.expect("the other one, after an election");
     let said = client().end_drain("").await.unwrap_err().to_string();
     assert!(!said.contains("upgraded"), "{said}");
@@ -150,9 +150,8 @@ async fn the_replica_that_knows_why_is_heard_among_the_dead() {
             client.route("t", ReadMode::Linearizable).await.unwrap_err(),
             client.brokers(ReadMode::Linearizable).await.unwrap_err(),
         ] {
-            let said = error.to_string();
-            assert!(said.contains("(no-quorum)"), "{said}");
-            assert!(!said.contains("done"), "a read does nothing: {said}");
+            assert_contains(&error, &["(no-quorum)"]);
+            assert!(!error.to_string().contains("done"), "a read does nothing: {error}");
         }
     }
 }

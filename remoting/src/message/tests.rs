@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use proptest::prelude::*;
-use signpost_testkit::hex;
+use signpost_testkit::{assert_contains, hex};
 
 use super::batch::{self, BatchMessage};
 use super::*;
@@ -72,8 +72,7 @@ fn a_damaged_record_is_refused_and_left_where_it_is() {
         let mut bytes = good.to_vec();
         bytes[at] = byte;
         let mut bytes = Bytes::from(bytes);
-        let error = StoredMessage::decode(&mut bytes).unwrap_err().to_string();
-        assert!(error.contains(expected), "{at}: {error}");
+        assert_contains(&StoredMessage::decode(&mut bytes).unwrap_err(), &[expected]);
         assert_eq!(bytes.len(), good.len());
     }
     for end in 0..good.len() {
