@@ -116,10 +116,10 @@ impl Service {
         let is_answer_fresh = self.name_cluster.is_up_to_date(&self.topics, &header.topic).await;
         let answer = self.name_cluster.look_up(&header.topic).await;
         let may_create = is_retry(header) || self.config.auto_create_topics;
-        let is_known = || self.topics.get(&header.topic).is_some();
+        let is_known = self.topics.get(&header.topic).is_some();
         let is_stale = !is_answer_fresh && matches!(answer, RouteAnswer::OnThisBroker(_));
         let is_in_doubt = is_stale || answer == RouteAnswer::Unknown;
-        if is_in_doubt && may_create && !is_retry(header) && !is_known() {
+        if is_in_doubt && may_create && !is_retry(header) && !is_known {
             return Err(not_confirmed(&header.topic));
         }
         let decide = |table: &TopicTable| {
@@ -150,8 +150,15 @@ impl Service {
             }
         };
         let changed = self.topics.change(&header.topic, decide).await;
-        if changed.is_err() && !is_known() {
-            self.name_cluster.unconfirmed.remove(&header.topic);
+        if changed.is_err() {
+            // Another send may be creating the topic, so its mark is removed only between two changes.
+            let unmark = |table: &TopicTable| {
+                if !table.topics.contains_key(&header.topic) {
+                    self.name_cluster.unconfirmed.remove(&header.topic);
+                }
+                Ok(None)
+            };
+            self.topics.change(&header.topic, unmark).await?;
         }
         let topic = changed?.ok_or_else(|| Refused::no_topic(&header.topic))?;
         if !has_queue(&topic, header.queue_id) {
