@@ -303,6 +303,12 @@ impl Service {
             tracing::debug!(topic = message.topic, "a delayed message's topic has gone");
             return Ok(None);
         }
+        // The topic may have lost queues meanwhile, and nobody would read the message there.
+        if let Some(topic) = self.topics.get(&message.topic)
+            && !topic.has_queue(message.queue_id)
+        {
+            message.queue_id %= topic.read_queue_nums.max(1).cast_signed();
+        }
         message.store_host = self.store_host;
         let (topic, bytes) = (message.topic.clone(), message.body.len());
         let storing = self.storing(|store| store.append(vec![message]))?;

@@ -33,6 +33,13 @@ pub(crate) struct Topic {
     pub(crate) order: bool,
 }
 
+impl Topic {
+    /// Whether it has this queue. With a negative number a sender leaves the choice to the broker.
+    pub(crate) fn has_queue(&self, queue_id: i32) -> bool {
+        u32::try_from(queue_id).unwrap_or(0) < self.write_queue_nums.max(self.read_queue_nums)
+    }
+}
+
 impl Default for Topic {
     fn default() -> Self {
         topic_of(16, perm::READ | perm::WRITE)

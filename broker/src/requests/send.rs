@@ -45,7 +45,7 @@ impl Service {
         let send = self.parse_send(&connection, request)?;
         if !self.name_cluster.may_have_missed_changes()
             && let Some(topic) = self.topics.get(&send.header.topic)
-            && has_queue(&topic, send.header.queue_id)
+            && topic.has_queue(send.header.queue_id)
             && !is_retry(&send.header)
             && !self.name_cluster.unconfirmed.has(&send.header.topic)
             && !self.name_cluster.being_deleted.has(&send.header.topic)
@@ -85,7 +85,7 @@ impl Service {
             self.wait_until_deletion_is_confirmed(&send.header.topic).await?;
         }
         let known = self.topics.get(&send.header.topic);
-        let mut topic = match known.filter(|topic| has_queue(topic, send.header.queue_id)) {
+        let mut topic = match known.filter(|topic| topic.has_queue(send.header.queue_id)) {
             Some(topic) => topic,
             None => self.find_topic(&send.header).await?,
         };
@@ -161,7 +161,7 @@ impl Service {
             self.topics.change(&header.topic, unmark).await?;
         }
         let topic = changed?.ok_or_else(|| Refused::no_topic(&header.topic))?;
-        if !has_queue(&topic, header.queue_id) {
+        if !topic.has_queue(header.queue_id) {
             let (queue, topic) = (header.queue_id, &header.topic);
             let text = format!("{UNKNOWN_QUEUE}[{queue}] is illegal, topic[{topic}]");
             return Err(Refused::system(text));
@@ -336,12 +336,6 @@ pub(super) fn refuse_or_close(
     }
     connection.close();
     None
-}
-
-/// Whether a topic has this queue. With a negative number the sender leaves the choice to the broker.
-fn has_queue(topic: &Topic, queue_id: i32) -> bool {
-    let queues = topic.write_queue_nums.max(topic.read_queue_nums);
-    u32::try_from(queue_id).unwrap_or(0) < queues
 }
 
 /// Whether the message goes to the retry topic of a group.

@@ -52,9 +52,11 @@ async fn delayed_messages_survive_a_crash_and_a_stop() {
 }
 
 #[tokio::test]
-async fn delayed_messages_come_after_a_start_with_fewer_levels_or_a_shorter_log() {
+async fn delayed_messages_come_in_spite_of_fewer_levels_fewer_queues_or_a_shorter_log() {
     let stage = Stage::start(&["--delay-levels=1h,1h,1h"]).await;
-    stage.producer().store_delayed("T", 0, "3", "its level has gone").await;
+    stage.producer().store_delayed("T", 2, "3", "its level and queue have gone").await;
+    let fewer = [("topic", "T"), ("readQueueNums", "2"), ("writeQueueNums", "2"), ("perm", "6")];
+    assert_code(&stage.producer().call(17, &fewer).await, 0);
     // A power cut has taken five delivered messages of level 1.
     let progress = r#"{"offsetTable":{"1":5}}"#;
     let ahead = |data: &Path| std::fs::write(data.join("delayOffset.json"), progress).unwrap();
@@ -62,7 +64,7 @@ async fn delayed_messages_come_after_a_start_with_fewer_levels_or_a_shorter_log(
     stage.producer().store_delayed("T", 1, "1", "at offset 0").await;
     let stage = stage.restart(&["--delay-levels=20ms"]).await;
     let consumer = stage.consumer(&["T"]).await;
-    assert_eq!(consumer.first("T", 0, 0).await.body, "its level has gone");
+    assert_eq!(consumer.first("T", 0, 0).await.body, "its level and queue have gone");
     assert_eq!(consumer.first("T", 1, 0).await.body, "at offset 0");
 }
 
