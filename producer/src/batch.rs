@@ -2,8 +2,8 @@
 //! own. The functions are pure. Source: RocketMQ `MessageBatch.generateFromList`.
 
 use bytes::Bytes;
-use signpost_remoting::message::RETRY_PREFIX;
 use signpost_remoting::message::batch::{BatchMessage, FIXED_BYTES, encode};
+use signpost_remoting::message::{RETRY_PREFIX, properties};
 
 use crate::message::{InvalidMessage, Message, wrong};
 
@@ -35,6 +35,10 @@ pub(crate) fn check<'a>(
         }
         if message.delay_level.is_some() {
             return wrong("delay_level", "a batch cannot be delayed");
+        }
+        // A stock broker would deliver such a message at once.
+        if message.properties.iter().any(|(name, _)| properties::TIMER.contains(&&**name)) {
+            return wrong("properties", "a batch cannot be delayed");
         }
         if message.order_key != first.order_key {
             return wrong("order_key", "differs within one batch, which has one queue");
@@ -101,6 +105,7 @@ mod tests {
             (vec![message("b"), Message::new("other", "b")], "topic"),
             (vec![Message::new("%RETRY%g", "b")], "topic"),
             (vec![message("b"), message("b").with_delay_level(1)], "delay_level"),
+            (vec![message("b").with_property("TIMER_DELAY_SEC", "600")], "properties"),
             (vec![message("b"), message("b").with_order_key("k")], "order_key"),
             (vec![message("b"), message("")], "body"),
             (vec![message(&"x".repeat(600)), message(&"x".repeat(600))], "batch"),
