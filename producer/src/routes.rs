@@ -2,7 +2,7 @@
 //! table. If the watch has reached its topic limit, the least recently used topic is evicted.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
@@ -39,6 +39,8 @@ pub(crate) struct TopicState {
     /// The queues that were computed last, and the route table that they were computed from. The reference is weak, so
     /// that old tables are freed.
     computed: Mutex<(Weak<RouteTable>, Arc<TopicQueues>)>,
+    /// Whether its last route had an order configuration. Then it is not created elsewhere while its brokers are away.
+    is_ordered: AtomicBool,
 }
 
 impl TopicState {
@@ -76,6 +78,7 @@ impl Routes {
             name: name.to_owned(),
             position: AtomicUsize::new(self.first_position),
             computed: Mutex::default(),
+            is_ordered: AtomicBool::new(false),
         });
         topics.by_name.insert(name.to_owned(), (Arc::clone(&topic), now));
         Ok(topic)
@@ -135,11 +138,15 @@ impl Routes {
         }
         let route = |name: &str| table.routes.get(name).and_then(Option::as_ref);
         *queues = Arc::new(match (route(&topic.name), route(&self.default_topic)) {
-            (Some(own), _) => TopicQueues::of(own),
-            (None, Some(default)) => {
+            (Some(own), _) => {
+                let is_ordered = own.order_topic_conf.as_ref().is_some_and(|conf| !conf.is_empty());
+                topic.is_ordered.store(is_ordered, Ordering::Relaxed);
+                TopicQueues::of(own)
+            }
+            (None, Some(default)) if !topic.is_ordered.load(Ordering::Relaxed) => {
                 TopicQueues::of_default(default, self.default_topic_queue_nums)
             }
-            (None, None) => TopicQueues::default(),
+            (None, _) => TopicQueues::default(),
         });
         *of = Arc::downgrade(table);
         Arc::clone(queues)

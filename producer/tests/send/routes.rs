@@ -55,6 +55,20 @@ async fn a_topic_that_does_not_exist_takes_the_default_topics_route() {
     assert_eq!(stage.brokers[0].stored()[0].header.topic, "new");
 }
 
+#[tokio::test]
+async fn a_topic_with_an_order_configuration_is_not_created_elsewhere_while_its_broker_is_away() {
+    let stage = stage(2, config()).await;
+    let mut route = name_cluster::route(&[("b0", &stage.brokers[0].address)]);
+    route.order_topic_conf = Some("b0:4".to_owned());
+    stage.names.state().tables.put_route("t", Some(route));
+    stage.names.put_route("TBW102", &[("b1", &stage.brokers[1].address)]);
+    assert_eq!(stage.send("first").await.unwrap().queue.broker_name, "b0");
+    stage.names.put_route("t", &[]);
+    until_true("its route has gone", || !has_queues_at(&stage, "t", "b0")).await;
+    let error = stage.send("second").await.unwrap_err();
+    assert!(matches!(error.cause(), Cause::NoRoute { .. }), "{error}");
+}
+
 /// One watch holds 48 KiB of names, so about 380 of these.
 #[tokio::test]
 async fn a_producer_may_use_more_topics_in_its_life_than_it_can_watch_at_once() {
