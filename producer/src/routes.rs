@@ -1,10 +1,10 @@
 //! The route cache. A task of its own watches the routes of all topics that the producer uses. Sends read its latest
 //! table. If the watch has reached its topic limit, the least recently used topic is evicted.
 
-use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
+use lru::LruCache;
 use parking_lot::Mutex;
 use signpost_client::{RouteTable, RouteWatch, WatchError};
 use tokio::time::{Instant, timeout_at};
@@ -23,13 +23,7 @@ pub(crate) struct Routes {
     first_position: usize,
 }
 
-#[derive(Default)]
-struct WatchedTopics {
-    /// Each topic, with the value of `uses` at its last use.
-    by_name: BTreeMap<String, (Arc<TopicState>, u64)>,
-    /// How often any topic was used.
-    uses: u64,
-}
+type WatchedTopics = LruCache<String, Arc<TopicState>>;
 
 /// What is remembered of a topic besides its route.
 pub(crate) struct TopicState {
@@ -54,17 +48,14 @@ impl Routes {
     pub(crate) fn new(watch: RouteWatch, config: &ProducerConfig, first_position: usize) -> Self {
         let default_topic = config.default_topic.clone();
         let default_topic_queue_nums = config.default_topic_queue_nums;
-        let topics = Mutex::default();
+        let topics = Mutex::new(LruCache::unbounded());
         Self { watch, default_topic, default_topic_queue_nums, topics, first_position }
     }
 
     /// A topic. Its route is watched from now on.
     pub(crate) fn topic(&self, name: &str) -> Result<Arc<TopicState>, Cause> {
         let mut topics = self.topics.lock();
-        topics.uses += 1;
-        let now = topics.uses;
-        if let Some((topic, used)) = topics.by_name.get_mut(name) {
-            *used = now;
+        if let Some(topic) = topics.get(name) {
             return Ok(Arc::clone(topic));
         }
         check_topic(name)?;
@@ -80,19 +71,17 @@ impl Routes {
             computed: Mutex::default(),
             is_ordered: AtomicBool::new(false),
         });
-        topics.by_name.insert(name.to_owned(), (Arc::clone(&topic), now));
+        topics.put(name.to_owned(), Arc::clone(&topic));
         Ok(topic)
     }
 
     /// Stops watching the topic that has been unused for the longest time. `false` means that each topic has a send in
     /// flight.
     fn forget_idle_topic(&self, topics: &mut WatchedTopics) -> bool {
-        let idle = topics.by_name.iter().filter(|(name, (topic, _))| {
-            Arc::strong_count(topic) == 1 && **name != self.default_topic
-        });
-        let oldest = idle.min_by_key(|(_, (_, used))| *used).map(|(name, _)| name.clone());
-        let Some(name) = oldest else { return false };
-        topics.by_name.remove(&name);
+        let mut idle = topics.iter().rev().filter(|(_, topic)| Arc::strong_count(topic) == 1);
+        let oldest = idle.find(|(name, _)| **name != self.default_topic);
+        let Some(name) = oldest.map(|(name, _)| name.clone()) else { return false };
+        topics.pop(&name);
         self.watch.remove(&name);
         true
     }
