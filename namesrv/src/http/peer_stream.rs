@@ -14,7 +14,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use signpost_api::headers::PROBLEM_JSON;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::time::{Instant, Sleep, sleep};
+use tokio::time::{Sleep, sleep};
+use tokio_io_timeout::TimeoutWriter;
 
 use super::problem::HttpError;
 
@@ -35,64 +36,41 @@ pub(super) struct Traffic {
 
 /// A stream whose writes fail with [`io::ErrorKind::TimedOut`] when they have made no progress for [`WRITE_TIMEOUT`].
 pub(super) struct PeerStream<Io> {
-    io: Io,
+    io: Pin<Box<TimeoutWriter<Io>>>,
     traffic: Arc<Traffic>,
-    /// Created for the first write that has to wait, and reused for later ones.
-    timer: Option<Pin<Box<Sleep>>>,
-    is_waiting: bool,
     /// The rest of the answer that replaces hyper's.
     explanation: Option<Bytes>,
     lingering: Option<Pin<Box<Sleep>>>,
 }
 
-impl<Io: AsyncWrite + Unpin> PeerStream<Io> {
+impl<Io: AsyncWrite> PeerStream<Io> {
     pub(super) fn new(io: Io, traffic: Arc<Traffic>) -> Self {
-        Self { io, traffic, timer: None, is_waiting: false, explanation: None, lingering: None }
+        let mut io = TimeoutWriter::new(io);
+        io.set_timeout(Some(WRITE_TIMEOUT));
+        Self { io: Box::pin(io), traffic, explanation: None, lingering: None }
     }
 
     fn write(&mut self, cx: &mut Context<'_>, slices: &[IoSlice<'_>]) -> Poll<io::Result<usize>> {
-        let io = Pin::new(&mut self.io);
-        let progress = match slices {
-            [only] => io.poll_write(cx, only),
-            _ => io.poll_write_vectored(cx, slices),
-        };
-        if progress.is_ready() {
-            self.traffic.writes.fetch_add(1, Ordering::Relaxed);
-        }
-        self.check(cx, progress)
-    }
-
-    /// Fails if there has been no progress for too long.
-    fn check<T>(
-        &mut self,
-        cx: &mut Context<'_>,
-        progress: Poll<io::Result<T>>,
-    ) -> Poll<io::Result<T>> {
-        if progress.is_ready() {
-            self.is_waiting = false;
-            return progress;
-        }
-        let timer = self.timer.get_or_insert_with(|| Box::pin(sleep(WRITE_TIMEOUT)));
-        if !self.is_waiting {
-            self.is_waiting = true;
-            timer.as_mut().reset(Instant::now() + WRITE_TIMEOUT);
-        }
-        ready!(timer.as_mut().poll(cx));
-        Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, "the peer does not read")))
+        let written = ready!(match slices {
+            [only] => self.io.as_mut().poll_write(cx, only),
+            _ => self.io.as_mut().poll_write_vectored(cx, slices),
+        })?;
+        self.traffic.writes.fetch_add(1, Ordering::Relaxed);
+        Poll::Ready(Ok(written))
     }
 }
 
-impl<Io: AsyncRead + Unpin> AsyncRead for PeerStream<Io> {
+impl<Io: AsyncRead> AsyncRead for PeerStream<Io> {
     fn poll_read(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.get_mut().io).poll_read(cx, buffer)
+        self.get_mut().io.as_mut().poll_read(cx, buffer)
     }
 }
 
-impl<Io: AsyncRead + AsyncWrite + Unpin> AsyncWrite for PeerStream<Io> {
+impl<Io: AsyncRead + AsyncWrite> AsyncWrite for PeerStream<Io> {
     fn poll_write(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -126,16 +104,13 @@ impl<Io: AsyncRead + AsyncWrite + Unpin> AsyncWrite for PeerStream<Io> {
     }
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let this = self.get_mut();
-        let progress = Pin::new(&mut this.io).poll_flush(cx);
-        this.check(cx, progress)
+        self.get_mut().io.as_mut().poll_flush(cx)
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         if this.lingering.is_none() {
-            let progress = Pin::new(&mut this.io).poll_shutdown(cx);
-            ready!(this.check(cx, progress))?;
+            ready!(this.io.as_mut().poll_shutdown(cx))?;
             let is_upload_refused = this.traffic.is_upload_refused.load(Ordering::Relaxed);
             if this.explanation.is_none() && !is_upload_refused {
                 return Poll::Ready(Ok(()));
@@ -148,7 +123,7 @@ impl<Io: AsyncRead + AsyncWrite + Unpin> AsyncWrite for PeerStream<Io> {
         let mut ignored = [0; 32 * 1024];
         loop {
             let mut buffer = ReadBuf::new(&mut ignored);
-            ready!(Pin::new(&mut this.io).poll_read(cx, &mut buffer))?;
+            ready!(this.io.as_mut().poll_read(cx, &mut buffer))?;
             if buffer.filled().is_empty() {
                 return Poll::Ready(Ok(()));
             }
@@ -185,6 +160,7 @@ fn head_start(status_line: &str, body_bytes: usize) -> String {
 #[cfg(test)]
 mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::time::Instant;
 
     use super::*;
 
@@ -203,7 +179,7 @@ mod tests {
         let (near, mut far) = tokio::io::duplex(16);
         let reader = tokio::spawn(async move {
             for _ in 0..4 {
-                tokio::time::sleep(WRITE_TIMEOUT - Duration::from_secs(1)).await;
+                sleep(WRITE_TIMEOUT - Duration::from_secs(1)).await;
                 far.read_exact(&mut [0; 16]).await.expect("the other end is open");
             }
         });
