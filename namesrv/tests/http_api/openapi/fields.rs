@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde::de::{self, DeserializeOwned, Deserializer, Visitor};
+use serde_aux::serde_introspection::serde_introspect as names_of;
 use signpost_api as types;
 use signpost_namesrv::fake_log::{mapping, registration};
 use signpost_namesrv::routes::command::{QueueMapping, Register, RouteCommand};
@@ -10,47 +10,6 @@ use signpost_namesrv::routes::command::{QueueMapping, Register, RouteCommand};
 use super::assert_same;
 use crate::description::{DESCRIPTION, entries};
 use crate::fixture::TestApi;
-
-/// Reads nothing, and notes the names of the fields or variants that a type asks it for.
-struct NameCollector<'n>(&'n mut &'static [&'static str]);
-
-impl<'de> Deserializer<'de> for NameCollector<'_> {
-    type Error = de::value::Error;
-
-    fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Self::Error> {
-        Err(de::Error::custom("there is no value"))
-    }
-
-    fn deserialize_struct<V: Visitor<'de>>(
-        self,
-        _: &'static str,
-        fields: &'static [&'static str],
-        visitor: V,
-    ) -> Result<V::Value, Self::Error> {
-        *self.0 = fields;
-        self.deserialize_any(visitor)
-    }
-
-    fn deserialize_enum<V: Visitor<'de>>(
-        self,
-        name: &'static str,
-        variants: &'static [&'static str],
-        visitor: V,
-    ) -> Result<V::Value, Self::Error> {
-        self.deserialize_struct(name, variants, visitor)
-    }
-
-    serde::forward_to_deserialize_any! {
-        bool i8 i16 i32 i64 u8 u16 u32 u64 f32 f64 char str string bytes byte_buf option unit unit_struct
-        newtype_struct seq tuple tuple_struct map identifier ignored_any
-    }
-}
-
-fn names_of<T: DeserializeOwned>() -> &'static [&'static str] {
-    let mut names: &[&str] = &[];
-    T::deserialize(NameCollector(&mut names)).ok();
-    names
-}
 
 macro_rules! by_name {
     ($($name:ident)*) => { BTreeMap::from([$((stringify!($name), names_of::<types::$name>())),*]) };
