@@ -6,7 +6,6 @@
 
 #![allow(clippy::print_stdout, reason = "a test reports to whoever runs it")]
 
-use std::error::Error;
 use std::path::PathBuf;
 use std::process::{Command, ExitCode};
 use std::time::Duration;
@@ -23,9 +22,10 @@ use signpost_local::http;
 use signpost_local::plan::{ReplicaPlan, options};
 use signpost_local::ports::Ports;
 use signpost_local::process::Process;
+use signpost_testkit::assert_contains;
+use signpost_testkit::harness::{self, Failed, Trial};
 use signpost_testkit::needs::{self, Need};
 use signpost_testkit::random::number_from;
-use signpost_testkit::{assert_contains, harness};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
@@ -71,17 +71,14 @@ const REQUIRED_OF_MESSAGES: [Required; 4] = [
 ];
 
 fn main() -> ExitCode {
-    let mut tests: Vec<harness::Test> = vec![
-        ("observed", || observed().map_err(|error| error.to_string())),
-        ("scenarios", scenarios),
-        ("messages", messages),
-        ("unusable_directories", || unusable_directories().map_err(|error| error.to_string())),
-        ("terminated", || terminated().map_err(|error| error.to_string())),
-    ];
-    if !needs::is_long() {
-        tests.push(("one_scenario", one_scenario));
-    }
-    harness::run(&tests)
+    harness::run(vec![
+        Trial::test("observed", observed),
+        Trial::test("scenarios", scenarios),
+        Trial::test("messages", messages),
+        Trial::test("unusable_directories", unusable_directories),
+        Trial::test("terminated", terminated),
+        Trial::test("one_scenario", one_scenario).with_ignored_flag(needs::is_long()),
+    ])
 }
 
 fn program() -> PathBuf {
@@ -89,11 +86,11 @@ fn program() -> PathBuf {
 }
 
 /// What `cargo test` has time for, on a machine without any tools too.
-fn one_scenario() -> Result<(), String> {
+fn one_scenario() -> Result<(), Failed> {
     all_pass("--scenario", vec!["failover"], SHORT_DURATION, &[]).map(drop)
 }
 
-fn scenarios() -> Result<(), String> {
+fn scenarios() -> Result<(), Failed> {
     if needs::skipped(&[Need::Minutes, Need::Namespaces]) {
         return Ok(());
     }
@@ -106,7 +103,7 @@ fn scenarios() -> Result<(), String> {
     Ok(())
 }
 
-fn messages() -> Result<(), String> {
+fn messages() -> Result<(), Failed> {
     if needs::skipped(&[Need::Minutes, Need::Namespaces]) {
         return Ok(());
     }
@@ -121,7 +118,7 @@ async fn all_pass(
     names: Vec<&str>,
     duration: &str,
     required: &[Required],
-) -> Result<Summary, String> {
+) -> Result<Summary, Failed> {
     let seed = number_from(SEED).unwrap_or(1);
     let planned = names.into_iter().map(|name| PlannedRun {
         name: name.to_owned(),
@@ -139,7 +136,7 @@ async fn all_pass(
         println!("{}: {}, {} s", came.name, came.judgement.verdict, came.took.as_secs());
     };
     let came = run(planned.collect(), &place, &CancellationToken::new(), told).await;
-    let summary = Summary::new(came.map_err(|error| error.to_string())?, required);
+    let summary = Summary::new(came?, required);
     println!("{}", summary.text());
     assert_eq!(summary.verdict, Verdict::Pass, "another schedule: {SEED}=N; this one: {seed}");
     Ok(summary)
@@ -147,7 +144,7 @@ async fn all_pass(
 
 /// `--observe`: a cluster that was there already is worked on and judged, and keeps nothing of it.
 #[tokio::main(flavor = "multi_thread", worker_threads = 2)]
-async fn observed() -> Result<(), Box<dyn Error>> {
+async fn observed() -> Result<(), Failed> {
     if needs::skipped(&[Need::Minutes]) {
         return Ok(());
     }
@@ -184,7 +181,7 @@ async fn observed() -> Result<(), Box<dyn Error>> {
 }
 
 /// A run refuses a used directory, and a series passes its options on. No run gets as far as starting a replica.
-fn unusable_directories() -> std::io::Result<()> {
+fn unusable_directories() -> Result<(), Failed> {
     let dir = tempfile::tempdir()?;
     std::fs::write(dir.path().join("logs"), "")?;
     let said = |line: &str| {
@@ -201,7 +198,7 @@ fn unusable_directories() -> std::io::Result<()> {
 
 /// SIGTERM ends a run early and with a report, also inside namespaces.
 #[tokio::main(flavor = "current_thread")]
-async fn terminated() -> std::io::Result<()> {
+async fn terminated() -> Result<(), Failed> {
     if needs::skipped(&[Need::Minutes, Need::Namespaces]) {
         return Ok(());
     }

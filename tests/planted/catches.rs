@@ -108,7 +108,7 @@ async fn each_planted_bug_makes_a_test_fail_that_passes_without_it() {
     let TestRun { said, tail, .. } = programs.run("simulation", &["planted"], None).await;
     for name in Bug::VARIANTS.iter().filter(|bug| by(**bug).is_none()).map(Bug::to_string) {
         let told = format!("{name} found by seed ");
-        match said.lines().find_map(|line| line.strip_prefix(&told)?.split_once(" says ")) {
+        match said.lines().find_map(|line| line.split_once(&told)?.1.split_once(" says ")) {
             Some((found, _)) => drop(rows.insert(name, format!("simulation: seed {found} |"))),
             None => wrong.push(format!("{name}: no seed found it\n{tail}")),
         }

@@ -62,8 +62,9 @@ use rand::rngs::StdRng;
 use signpost_chaos::checks::findings::Violation;
 use signpost_chaos::verdict::{Counters, Required};
 use signpost_raft::planted::Bug;
+use signpost_testkit::harness::{self, Arguments, Trial};
+use signpost_testkit::needs;
 use signpost_testkit::random::number_from;
-use signpost_testkit::{harness, needs};
 
 use self::report::{MARK, Report, SEED, each_in_its_process};
 
@@ -134,14 +135,12 @@ fn main() -> ExitCode {
         return one(seed);
     }
     // These two are asked for by their names only.
-    let mut words = std::env::args().skip(1).take_while(|word| word != "--skip");
-    let named = words.find(|word| !word.starts_with('-'));
-    let tests: &[harness::Test] = match named.as_deref() {
-        Some("repeats") => &[("repeats", repeats)],
-        Some("planted") => &[("planted", planted)],
-        _ => &[("simulated_seeds", seeds)],
+    let (name, test): (_, fn() -> _) = match Arguments::from_args().filter.as_deref() {
+        Some("repeats") => ("repeats", repeats),
+        Some("planted") => ("planted", planted),
+        _ => ("simulated_seeds", seeds),
     };
-    harness::run(tests)
+    harness::run(vec![Trial::test(name, move || Ok(test()?))])
 }
 
 /// Runs one seed in this process.
