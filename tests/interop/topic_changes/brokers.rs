@@ -11,7 +11,7 @@ use crate::support::process::Process;
 
 const SIGTERM: i32 = 15;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, strum::VariantArray)]
 pub(crate) enum Trouble {
     /// kill -9.
     Killed,
@@ -21,10 +21,6 @@ pub(crate) enum Trouble {
     Frozen,
     /// Nothing passes between it and the name cluster.
     CutOff,
-}
-
-impl Trouble {
-    pub(crate) const ALL: [Self; 4] = [Self::Killed, Self::Stopped, Self::Frozen, Self::CutOff];
 }
 
 #[derive(Debug)]

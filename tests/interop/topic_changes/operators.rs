@@ -19,15 +19,11 @@ use super::plan::BROKERS;
 use super::share::{Queues, Wish};
 use crate::support::calls::update_topic;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, strum::VariantArray)]
 pub(crate) enum Operator {
     Http,
     CommandLine,
     Mqadmin,
-}
-
-impl Operator {
-    pub(crate) const ALL: [Self; 3] = [Self::Http, Self::CommandLine, Self::Mqadmin];
 }
 
 #[derive(Debug, Clone)]

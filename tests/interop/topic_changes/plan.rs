@@ -2,6 +2,7 @@
 //! answers are and however long they take.
 
 use signpost_chaos::random::Random;
+use strum::VariantArray as _;
 
 use super::brokers::Trouble;
 use super::operators::{Change, Operator};
@@ -30,7 +31,7 @@ pub(crate) enum Step {
 pub(crate) fn step(seed: u64, number: u64, is_calm: bool) -> Step {
     let mut chance = Random::fork(seed, number);
     let topic = *chance.pick(&TOPICS);
-    let by = *chance.pick(&Operator::ALL);
+    let by = *chance.pick(Operator::VARIANTS);
     let (broker, turn) = (chance.below(BROKERS.len()), chance.below(1000));
     let change = |change, turn| Step::Change { topic, by, change, turn };
     match chance.below(100) {
@@ -41,7 +42,7 @@ pub(crate) fn step(seed: u64, number: u64, is_calm: bool) -> Step {
         78..82 => change(put(&mut chance, by), Some(turn)),
         82..86 => change(Change::Delete, Some(turn)),
         _ if is_calm => Step::Send { topic, count: 1, turn },
-        86..97 => Step::Broker { broker, trouble: *chance.pick(&Trouble::ALL) },
+        86..97 => Step::Broker { broker, trouble: *chance.pick(Trouble::VARIANTS) },
         _ => Step::Replica { replica: chance.below(3) + 1, is_frozen: chance.percent(50) },
     }
 }

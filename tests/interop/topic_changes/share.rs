@@ -145,20 +145,14 @@ pub(crate) enum Wrong {
 }
 
 /// A topic on a broker: all that may be true of it.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, smart_default::SmartDefault)]
 pub(crate) struct Share {
     /// `None` means that there is no such topic.
+    #[default([None].into())]
     states: BTreeSet<Option<Life>>,
     /// What may still happen, until the next quiet moment.
     late: BTreeSet<Event>,
     messages: BTreeMap<u64, Message>,
-}
-
-impl Default for Share {
-    /// There is no such topic.
-    fn default() -> Self {
-        Self { states: [None].into(), late: BTreeSet::new(), messages: BTreeMap::new() }
-    }
 }
 
 impl Share {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use signpost_chaos::verdict::Counters;
+use strum::VariantArray as _;
 
 use super::brokers::Trouble;
 use super::clients::Outcome;
@@ -36,13 +37,13 @@ impl Tally {
         let at_least =
             |what: &str, least| assert!(self.counts.get(what) >= least, "too few {what}");
         at_least("messages done", self.steps / 5);
-        for by in Operator::ALL {
+        for by in Operator::VARIANTS {
             at_least(&format!("changes by {by:?} done"), self.steps / 100);
         }
         // A short run may lack one kind of fault by chance.
         let had_fault = self.counts.0.keys().any(|what| what.starts_with("brokers"));
         assert!(had_fault || self.steps < super::STEPS, "no broker had a fault");
-        for kind in Trouble::ALL {
+        for kind in Trouble::VARIANTS {
             at_least(&format!("brokers {kind:?}"), self.steps / 500);
         }
     }
