@@ -1,12 +1,14 @@
 //! Counts the requests on 9876 by request and response code, and measures those that could not be answered at once.
 //!
-//! A request costs one relaxed addition, in memory that few connections share. The shards are added up when the metrics are
+//! Counting a request costs one relaxed addition, in memory that few connections share. The shards are added up when the metrics are
 //! read. Unknown codes share one label, so that clients cannot create labels.
 
 use std::array::from_fn;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use signpost_remoting::{request, response};
 use smart_default::SmartDefault;
 
@@ -59,9 +61,6 @@ const RESPONSES: [i32; 7] = [
 ];
 /// The connections are spread over this many shards.
 const SHARDS: usize = 16;
-/// The upper bounds of the buckets go from 0.25 ms to about 4 s. The last bucket holds the rest.
-const BUCKETS: usize = 16;
-const FIRST_BUCKET: Duration = Duration::from_micros(250);
 
 /// One place for each known code, and one for all others or no answer.
 type Answered = [[AtomicU64; RESPONSES.len() + 1]; REQUESTS.len() + 1];
@@ -71,51 +70,32 @@ type Answered = [[AtomicU64; RESPONSES.len() + 1]; REQUESTS.len() + 1];
 struct Shard {
     #[default(from_fn(|_| Default::default()))]
     answered: Answered,
-    #[default(from_fn(|_| Waited::default()))]
-    waited: [Waited; REQUESTS.len() + 1],
-}
-
-#[derive(Debug, Default)]
-struct Waited {
-    buckets: [AtomicU64; BUCKETS],
-    sum_us: AtomicU64,
 }
 
 /// The counts of the gateway.
-#[derive(Debug, Default)]
+#[derive(Debug, SmartDefault)]
 pub(crate) struct Tally {
     /// Open connections, including those without a request yet.
     pub(crate) connections: AtomicU64,
     shards: Box<[Shard; SHARDS]>,
-}
-
-/// How long the requests of one code took.
-#[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Times {
-    pub(crate) request: &'static str,
-    /// (upper bound in seconds, number in this bucket alone).
-    pub(crate) buckets: Vec<(f64, u64)>,
-    pub(crate) sum_seconds: f64,
+    /// How long the requests of each code have waited, if one has.
+    #[default(from_fn(|_| OnceLock::new()))]
+    waited: [OnceLock<Histogram>; REQUESTS.len() + 1],
 }
 
 impl Tally {
     /// A request of this connection was answered with this code. `None` means that there was no answer.
     pub(crate) fn answered(&self, connection: u64, request: i32, response: Option<i32>) {
         let response = response.map_or(RESPONSES.len(), |code| place(&RESPONSES, code));
-        let shard = self.shard(connection);
+        let shard = &self.shards[(connection % SHARDS as u64) as usize];
         shard.answered[place(&REQUESTS, request)][response].fetch_add(1, Ordering::Relaxed);
     }
 
     /// A request that could not be answered at once took this long.
-    pub(crate) fn waited(&self, connection: u64, request: i32, elapsed: Duration) {
-        let elapsed_us = u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX);
-        let first_us = FIRST_BUCKET.as_micros() as u64;
-        // Each upper bound is twice the one before, and belongs to its bucket.
-        let bucket =
-            (elapsed_us.saturating_sub(1) / first_us).checked_ilog2().map_or(0, |log| log + 1);
-        let waited = &self.shard(connection).waited[place(&REQUESTS, request)];
-        waited.buckets[(bucket as usize).min(BUCKETS - 1)].fetch_add(1, Ordering::Relaxed);
-        waited.sum_us.fetch_add(elapsed_us, Ordering::Relaxed);
+    pub(crate) fn waited(&self, request: i32, elapsed: Duration) {
+        // The upper bounds of the buckets go from 0.25 ms to about 4 s.
+        let new = || Histogram::new(exponential_buckets(0.000_25, 2.0, 15));
+        self.waited[place(&REQUESTS, request)].get_or_init(new).observe(elapsed.as_secs_f64());
     }
 
     /// (request, response, number), without those that never occurred.
@@ -123,7 +103,8 @@ impl Tally {
         let mut counts = Vec::new();
         for at in 0..=REQUESTS.len() {
             for of in 0..=RESPONSES.len() {
-                let count = self.sum(|shard| &shard.answered[at][of]);
+                let counted = |shard: &Shard| shard.answered[at][of].load(Ordering::Relaxed);
+                let count = self.shards.iter().map(counted).sum();
                 if count > 0 {
                     let code = RESPONSES.get(of).map_or_else(|| "other".to_owned(), i32::to_string);
                     counts.push((name_at(at), code, count));
@@ -134,29 +115,9 @@ impl Tally {
     }
 
     /// The times of the requests that had to wait.
-    pub(crate) fn times(&self) -> Vec<Times> {
-        let times = (0..=REQUESTS.len()).map(|at| {
-            let bound = |bucket: usize| match bucket {
-                last if last == BUCKETS - 1 => f64::MAX,
-                bucket => FIRST_BUCKET.as_secs_f64() * f64::from(1_u32 << bucket),
-            };
-            let count = |of: usize| self.sum(|shard| &shard.waited[at].buckets[of]);
-            let sum_us = self.sum(|shard| &shard.waited[at].sum_us);
-            Times {
-                request: name_at(at),
-                buckets: (0..BUCKETS).map(|of| (bound(of), count(of))).collect(),
-                sum_seconds: sum_us as f64 / 1e6,
-            }
-        });
-        times.filter(|times| times.buckets.iter().any(|(_, count)| *count > 0)).collect()
-    }
-
-    fn shard(&self, connection: u64) -> &Shard {
-        &self.shards[(connection % SHARDS as u64) as usize]
-    }
-
-    fn sum<'t>(&'t self, of: impl Fn(&'t Shard) -> &'t AtomicU64) -> u64 {
-        self.shards.iter().map(|shard| of(shard).load(Ordering::Relaxed)).sum()
+    pub(crate) fn times(&self) -> impl Iterator<Item = (&'static str, Histogram)> {
+        let all = self.waited.iter().enumerate();
+        all.filter_map(|(at, times)| Some((name_at(at), times.get()?.clone())))
     }
 }
 
@@ -187,22 +148,5 @@ mod tests {
             ("other", "other".to_owned(), 40),
         ];
         assert_eq!(tally.counts(), expected);
-    }
-
-    #[test]
-    fn a_time_is_in_the_first_bucket_that_it_fits_in() {
-        let tally = Tally::default();
-        let cases =
-            [(0, 0), (250, 0), (251, 1), (500, 1), (501, 2), (1_000, 2), (3_600_000_000, 15)];
-        for (elapsed_us, _) in cases {
-            tally.waited(elapsed_us, request::PUT_KV_CONFIG, Duration::from_micros(elapsed_us));
-        }
-        let [times] = &tally.times()[..] else { panic!("one code has waited") };
-        assert_eq!(times.request, request::name(request::PUT_KV_CONFIG));
-        for (bucket, (bound, count)) in times.buckets.iter().enumerate() {
-            let expected = cases.iter().filter(|(_, of)| *of == bucket).count() as u64;
-            assert_eq!(*count, expected, "up to {bound} s");
-        }
-        assert_eq!((times.buckets[0].0, times.buckets[2].0), (0.000_25, 0.001));
     }
 }

@@ -170,7 +170,7 @@ impl Handler for Gateway {
                 Reply::Later(Box::pin(async move {
                     let answer = answer.await;
                     tally.answered(from, code, answer.as_ref().map(|answer| answer.code));
-                    tally.waited(from, code, begun.elapsed());
+                    tally.waited(code, begun.elapsed());
                     answer
                 }))
             }

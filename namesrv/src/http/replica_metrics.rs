@@ -5,16 +5,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use prometheus_client::collector::Collector;
-use prometheus_client::encoding::{DescriptorEncoder, EncodeLabelSet, EncodeMetric, NoLabelSet};
+use prometheus_client::encoding::{DescriptorEncoder, EncodeLabelSet, EncodeMetric};
+use prometheus_client::metrics::TypedMetric;
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
-use prometheus_client::metrics::{MetricType, TypedMetric};
 use signpost_raft::replica::LogCounters;
 
 use crate::alarms::KINDS;
 use crate::open_files::OpenFiles;
 use crate::service::NameService;
-use crate::tally::{Tally, Times};
+use crate::tally::Tally;
 
 /// Figures of the log and its disk.
 #[derive(Debug, Clone, Copy)]
@@ -155,15 +155,8 @@ fn requests(out: &mut MetricsWriter<'_>, tally: &Tally) -> fmt::Result {
     });
     out.family("remoting_requests", help, counts)?;
     let help = "Time to the answer, of requests on 9876 that could not be answered at once";
-    let mut encoder =
-        out.0.encode_descriptor("remoting_wait_seconds", help, None, MetricType::Histogram)?;
-    for Times { request, buckets, sum_seconds } in tally.times() {
-        let count = buckets.iter().map(|(_, count)| count).sum();
-        let label = [("request", request)];
-        let mut encoder = encoder.encode_family(&label)?;
-        encoder.encode_histogram::<NoLabelSet>(sum_seconds, count, &buckets, None)?;
-    }
-    Ok(())
+    let times = tally.times().map(|(request, times)| ([("request", request)], times));
+    out.family("remoting_wait_seconds", help, times)
 }
 
 fn stored(out: &mut MetricsWriter<'_>, storage: &Storage) -> fmt::Result {

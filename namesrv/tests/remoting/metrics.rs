@@ -26,6 +26,7 @@ async fn requests_are_counted_by_name_and_by_their_answers_codes() {
         r#"remoting_requests_total{request="GET_NAMESRV_CONFIG",code="0"} 1"#,
         r#"remoting_requests_total{request="other",code="3"} 2"#,
         r#"remoting_wait_seconds_count{request="GET_ROUTEINFO_BY_TOPIC"} 3"#,
+        r#"remoting_wait_seconds_bucket{le="4.096",request="GET_ROUTEINFO_BY_TOPIC"} 3"#,
     ];
     assert_contains(&text, &parts);
     let never_waited = r#"remoting_wait_seconds_count{request="GET_NAMESRV_CONFIG"}"#;
