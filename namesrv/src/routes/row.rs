@@ -159,42 +159,25 @@ impl Row {
 
     /// This row's part of the digest, which is the wrapping sum of all parts.
     pub(super) fn share(&self) -> u128 {
-        count_hash();
-        let bytes = signpost_raft::codec::encode(self)
-            .expect("a row is smaller than the log record that carried its values");
-        xxhash_rust::xxh3::xxh3_128(&bytes)
+        share_of(self)
     }
 }
 
-/// The part of a topic's own row. It is encoded by hand, because there are hundreds of thousands of topics.
+/// The part of a [`Row::Topic`], without building one. 1 is the number of that variant.
 pub(super) fn topic_share(topic: &str, row: &TopicRow) -> u128 {
-    count_hash();
-    let mut bytes = Vec::with_capacity(28 + topic.len());
-    bytes.extend(1_u32.to_le_bytes());
-    put_text(&mut bytes, topic);
-    bytes.extend(row.modified.to_le_bytes());
-    bytes.extend(row.order_conf_modified.to_le_bytes());
-    xxhash_rust::xxh3::xxh3_128(&bytes)
+    share_of(&(1_u32, topic, row.modified, row.order_conf_modified))
 }
 
-/// The part of a broker's queues of a topic, encoded by hand too.
+/// The same for a [`Row::Queue`], which is variant 2.
 pub(super) fn queue_share(topic: &str, broker: &str, row: &QueueRow) -> u128 {
-    if row.mapping.is_some() {
-        return Row::Queue { topic: topic.into(), broker: broker.into(), row: row.clone() }.share();
-    }
-    count_hash();
-    let mut bytes = Vec::with_capacity(39 + topic.len() + broker.len());
-    bytes.extend(2_u32.to_le_bytes());
-    put_text(&mut bytes, topic);
-    put_text(&mut bytes, broker);
-    bytes.extend(row.queues.encoded());
-    bytes.extend([u8::from(row.registered), 0]);
-    xxhash_rust::xxh3::xxh3_128(&bytes)
+    share_of(&(2_u32, topic, broker, row))
 }
 
-fn put_text(bytes: &mut Vec<u8>, text: &str) {
-    bytes.extend((text.len() as u64).to_le_bytes());
-    bytes.extend_from_slice(text.as_bytes());
+fn share_of(row: &impl Serialize) -> u128 {
+    count_hash();
+    let bytes = signpost_raft::codec::encode(row)
+        .expect("a row is smaller than the log record that carried its values");
+    xxhash_rust::xxh3::xxh3_128(&bytes)
 }
 
 impl QueueConfig {

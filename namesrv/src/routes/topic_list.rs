@@ -8,7 +8,7 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::fmt;
 
-use serde::de::{self, DeserializeSeed, MapAccess, Visitor};
+use serde::de::{MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// The largest number of topics for which memory is reserved because the input announces them.
@@ -136,34 +136,12 @@ impl<'de> Visitor<'de> for ListVisitor {
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<TopicList, A::Error> {
         let mut names = String::new();
         let mut entries = Vec::with_capacity(map.size_hint().unwrap_or(0).min(RESERVED_MAX));
-        while map.next_key_seed(AppendTo(&mut names))?.is_some() {
-            entries.push((names.len(), map.next_value()?));
+        // The names are borrowed from the input, which is always a slice.
+        while let Some((name, queues)) = map.next_entry::<&str, _>()? {
+            names.push_str(name);
+            entries.push((names.len(), queues));
         }
         Ok(TopicList { names, entries }.sorted())
-    }
-}
-
-/// Decodes a name by appending it to this string.
-struct AppendTo<'s>(&'s mut String);
-
-impl<'de> DeserializeSeed<'de> for AppendTo<'_> {
-    type Value = ();
-
-    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
-        deserializer.deserialize_str(self)
-    }
-}
-
-impl Visitor<'_> for AppendTo<'_> {
-    type Value = ();
-
-    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str("the name of a topic")
-    }
-
-    fn visit_str<E: de::Error>(self, name: &str) -> Result<(), E> {
-        self.0.push_str(name);
-        Ok(())
     }
 }
 
@@ -198,7 +176,7 @@ mod tests {
             let unsorted = encode(&sequence).expect("encoded");
             assert_eq!(decode::<TopicList>(&unsorted).expect("decoded"), list);
             let json = serde_json::to_vec(&map).expect("JSON");
-            assert_eq!(serde_json::from_reader::<_, TopicList>(&json[..]).expect("read"), list);
+            assert_eq!(serde_json::from_slice::<TopicList>(&json).expect("read"), list);
         }
     }
 
