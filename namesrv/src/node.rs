@@ -18,7 +18,7 @@ use crate::liveness::Liveness;
 use crate::log::{Log, Proposer, ReadRounds};
 use crate::machine::{PublishedTables, RouteMachine};
 use crate::reads::Reads;
-use crate::service::{AccessControl, DrainClocks, NameService, PeerCallHandler, ServiceCounters};
+use crate::service::{AccessControl, DrainClocks, NameService, ServiceCounters, call_handler};
 use crate::topics::Topics;
 
 /// A name service that waits for its log. [`Assembly::new`] makes the machine that the log is opened with, and
@@ -50,7 +50,7 @@ impl Assembly {
     /// Starts the name service on its opened replica. From then on it also answers the calls of other replicas.
     pub fn start_on(self, replica: &Replica<RouteMachine>) -> Arc<NameService> {
         let service = self.start(Arc::new(replica.clone()));
-        replica.set_call_handler(Arc::new(PeerCallHandler::to(&service)));
+        replica.set_call_handler(call_handler(&service));
         service
     }
 

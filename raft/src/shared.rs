@@ -54,7 +54,7 @@ pub(crate) struct Core {
     pub(crate) next_batch: mpsc::Sender<Proposal>,
     pub(crate) next_round: mpsc::Sender<Waiter>,
     /// Answers the calls of other replicas. The application sets it after the start.
-    pub(crate) call_handler: OnceLock<Arc<dyn CallHandler>>,
+    pub(crate) call_handler: OnceLock<CallHandler>,
 }
 
 impl Core {

@@ -91,8 +91,8 @@ struct State {
     /// How many of its leader's proposals this log has applied.
     replicated: usize,
     calls: Calls,
-    peer: Option<Arc<dyn CallHandler>>,
-    peers: BTreeMap<NodeId, Arc<dyn CallHandler>>,
+    peer: Option<CallHandler>,
+    peers: BTreeMap<NodeId, CallHandler>,
 }
 
 pub struct FakeLog {
@@ -213,12 +213,12 @@ impl FakeLog {
     }
 
     /// Sends calls to this replica, whichever they are for.
-    pub fn set_peer(&self, peer: Arc<dyn CallHandler>) {
+    pub fn set_peer(&self, peer: CallHandler) {
         self.state.lock().peer = Some(peer);
     }
 
     /// Sends the calls for replica `to` to this one.
-    pub fn set_peer_of(&self, to: NodeId, peer: Arc<dyn CallHandler>) {
+    pub fn set_peer_of(&self, to: NodeId, peer: CallHandler) {
         self.state.lock().peers.insert(to, peer);
     }
 
@@ -388,7 +388,7 @@ impl Log for FakeLog {
         Box::pin(async move {
             let unreachable = || CallError::NotSent("connection refused".into());
             let peer = peer.filter(|_| calls != Calls::Refuse).ok_or_else(unreachable)?;
-            let answer = timeout_at(deadline, peer.handle(from, request)).await;
+            let answer = timeout_at(deadline, peer(from, request)).await;
             match (calls, answer) {
                 (Calls::Deliver, Ok(answer)) => Ok(answer),
                 _ => Err(CallError::Unknown("connection lost".into())),

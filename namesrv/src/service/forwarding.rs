@@ -3,15 +3,15 @@
 //! This replica executes a call if it leads. Otherwise it sends the call to the leader, with its caller and the time that
 //! is left.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use signpost_raft::blocking::{LARGE_BYTES, poll_blocking_if};
 use signpost_raft::codec::{self, CodecError};
 use signpost_raft::machine::NodeId;
-use signpost_raft::replica::{CallFuture, CallHandler};
+use signpost_raft::replica::CallHandler;
 use tokio::time::Instant;
 
 use super::NameService;
@@ -25,8 +25,8 @@ use crate::log::{CallError, Role, removed};
 /// Do not change this text: replicas of different releases recognize the error by it.
 pub(super) const UNREADABLE_CALL: &str = "the forwarded call is wrong";
 
-/// The reply gets a tenth of the remaining time, up to this limit. The other replica's deadline is earlier
-/// by that time. So if it times out, its error arrives before this replica gives up.
+/// The other replica's deadline is earlier than this one's by a tenth of the remaining time, and at most by this
+/// limit. So if it times out, its error arrives before this replica gives up.
 const REPLY_MARGIN_MAX: Duration = Duration::from_millis(100);
 
 impl NameService {
@@ -181,18 +181,10 @@ pub(crate) fn explain_old_leader(error: ServiceError) -> ServiceError {
 
 /// Answers the calls of other replicas. The reference is weak to avoid a cycle: the service owns the log, and the log owns
 /// this handler.
-pub struct PeerCallHandler(Weak<NameService>);
-
-impl PeerCallHandler {
-    /// Answers for this service, as long as it exists.
-    pub fn to(service: &Arc<NameService>) -> Self {
-        Self(Arc::downgrade(service))
-    }
-}
-
-impl CallHandler for PeerCallHandler {
-    fn handle(&self, from: NodeId, request: Vec<u8>) -> CallFuture {
-        let service = self.0.upgrade();
+pub fn call_handler(service: &Arc<NameService>) -> CallHandler {
+    let service = Arc::downgrade(service);
+    Arc::new(move |from, request| {
+        let service = service.upgrade();
         Box::pin(async move {
             let reply = match service {
                 // A large call is a registration. Comparing it takes long, so it must not block the runtime's threads.
@@ -207,7 +199,7 @@ impl CallHandler for PeerCallHandler {
                 Vec::new()
             })
         })
-    }
+    })
 }
 
 /// A request with the time that is left for it. A deadline cannot be sent, because the replicas' clocks differ.

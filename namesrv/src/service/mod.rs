@@ -44,7 +44,7 @@ use tokio_util::sync::CancellationToken;
 pub(crate) use self::access::AccessControl;
 pub(crate) use self::calls::AdmittedCaller;
 pub(crate) use self::drains::{DrainClocks, refuse_unsafe_drain};
-pub use self::forwarding::PeerCallHandler;
+pub use self::forwarding::call_handler;
 pub(crate) use self::forwarding::explain_old_leader;
 pub(crate) use self::upgrade::SUPPORTED_VERSION;
 use crate::access::AccessMode;

@@ -8,12 +8,11 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use signpost_raft::machine::NodeId;
-use signpost_raft::replica::CallHandler;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::forwarding::{Envelope, Reply, decode, encode};
 use super::request::Request;
-use super::{NameService, PeerCallHandler};
+use super::{NameService, call_handler};
 use crate::answers::Heartbeat;
 use crate::controller::{GroupCall, GroupState};
 use crate::errors::{Missing, ServiceError, Unavailable};
@@ -40,7 +39,7 @@ impl Pair {
     fn of(replica: impl Fn(NodeId) -> (Arc<FakeLog>, Arc<NameService>)) -> Self {
         let ((leader_log, leader), (follower_log, follower)) = (replica(1), replica(2));
         follower_log.begin_term(1, 1);
-        follower_log.set_peer(Arc::new(PeerCallHandler::to(&leader)));
+        follower_log.set_peer(call_handler(&leader));
         Self { leader_log, leader, follower_log, follower }
     }
 
@@ -51,7 +50,7 @@ impl Pair {
 
     /// Sends these bytes to the leader as a call of the follower.
     async fn send(&self, bytes: Vec<u8>) -> Reply {
-        decode(&PeerCallHandler::to(&self.leader).handle(2, bytes).await).expect("a reply")
+        decode(&call_handler(&self.leader)(2, bytes).await).expect("a reply")
     }
 }
 
@@ -104,9 +103,9 @@ async fn the_callers_deadline_travels_with_the_call() {
 async fn the_caller_of_a_follower_learns_why_the_leader_has_given_up() {
     let pair = Pair::new();
     pair.leader_log.set_rounds(Rounds::Hold);
-    let leader = PeerCallHandler::to(&pair.leader);
+    let leader = call_handler(&pair.leader);
     let way_back = |answer| sleep(Duration::from_millis(60)).map(|()| answer);
-    pair.follower_log.set_peer(Arc::new(move |call| leader.handle(2, call).then(way_back).boxed()));
+    pair.follower_log.set_peer(Arc::new(move |_, call| leader(2, call).then(way_back).boxed()));
     let answer = pair.follower.by_operator().heartbeat(heartbeat(1), pair.follower.deadline());
     assert_eq!(answer.await, Err(Unavailable::NoQuorum.into()));
 }
@@ -153,7 +152,7 @@ async fn a_replica_that_has_moved_tells_the_leader_that_looks_for_it_elsewhere()
     let pair = Pair::new();
     let (third_log, third) = FakeLog::lead(3, |_| ());
     third_log.begin_term(1, 1);
-    pair.follower_log.set_peer_of(3, Arc::new(PeerCallHandler::to(&third)));
+    pair.follower_log.set_peer_of(3, call_handler(&third));
     pair.follower_log.set_calls(Calls::Refuse);
     pair.follower_log.set_status(|status| {
         status.leader = None;

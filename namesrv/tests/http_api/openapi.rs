@@ -14,7 +14,6 @@ mod limits;
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
-use std::sync::Arc;
 
 use axum::body::{Body, Bytes};
 use axum::http::Method;
@@ -23,7 +22,7 @@ use serde_json::{Value, json};
 use signpost_api::headers::{self, encode_name};
 use signpost_namesrv::fake_log::{Calls, Proposals};
 use signpost_namesrv::http::{CallRole, calls};
-use signpost_namesrv::service::PeerCallHandler;
+use signpost_namesrv::service::call_handler;
 
 use crate::description::{DESCRIPTION, Operation, entries, text};
 use crate::fixture::{Ask, Reply, TestApi, token_of};
@@ -234,7 +233,7 @@ async fn statuses_of(example: &Example) -> BTreeSet<u16> {
     // This replica follows. Its leader cannot be reached, and then its answer is lost.
     let (follower, leader) = (scene().await, scene().await);
     follower.log.begin_term(2, 2);
-    follower.log.set_peer(Arc::new(PeerCallHandler::to(&leader.service)));
+    follower.log.set_peer(call_handler(&leader.service));
     for calls in [Calls::Refuse, Calls::LoseAnswer] {
         follower.log.set_calls(calls);
         replies.push(bare.send(&follower).await);

@@ -1,11 +1,10 @@
 //! Calls that fail or have an unknown outcome.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use signpost_client::types::headers;
 use signpost_namesrv::fake_log::{Calls, FakeLog, Rounds};
-use signpost_namesrv::service::PeerCallHandler;
+use signpost_namesrv::service::call_handler;
 use signpost_raft::rounds::ReadError;
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -131,7 +130,7 @@ async fn a_forward_that_never_left_is_definite_and_a_lost_answer_is_not() {
     let (_log, leader) = FakeLog::lead(2, |_| ());
     let api = TestApi::start();
     api.log.begin_term(2, 2);
-    api.log.set_peer(Arc::new(PeerCallHandler::to(&leader)));
+    api.log.set_peer(call_handler(&leader));
     api.log.set_calls(Calls::Refuse);
     api.put(BROKER, BODY).await.assert_refused(503, "leader-unreachable");
     api.log.set_calls(Calls::LoseAnswer);

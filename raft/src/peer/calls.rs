@@ -63,24 +63,15 @@ pub enum CallError {
     Removed,
 }
 
-/// Answers the application's calls from other replicas.
-pub trait CallHandler: Send + Sync + 'static {
-    /// Answers one call of replica `from`.
-    fn handle(&self, from: NodeId, request: Vec<u8>) -> CallFuture;
-}
-
-impl<F: Fn(Vec<u8>) -> CallFuture + Send + Sync + 'static> CallHandler for F {
-    fn handle(&self, _from: NodeId, request: Vec<u8>) -> CallFuture {
-        self(request)
-    }
-}
+/// Answers the application's calls from other replicas. It gets the caller's number and the request.
+pub type CallHandler = Arc<dyn Fn(NodeId, Vec<u8>) -> CallFuture + Send + Sync>;
 
 /// The answer to a call of the application.
 pub type CallFuture = BoxFuture<'static, Vec<u8>>;
 
 impl RunningReplica {
     /// Sets what answers the calls of other replicas. It can be set once.
-    pub fn set_call_handler(&self, handler: Arc<dyn CallHandler>) {
+    pub fn set_call_handler(&self, handler: CallHandler) {
         self.core.call_handler.set(handler).ok();
     }
 
@@ -340,7 +331,7 @@ async fn respond(request: PeerRequest, from: NodeId, core: &Core) -> PeerRespons
             }
         }
         PeerRequest::Call(request) => match core.call_handler.get() {
-            Some(handler) => PeerResponse::Call(handler.handle(from, request.into()).await.into()),
+            Some(handler) => PeerResponse::Call(handler(from, request.into()).await.into()),
             None => PeerResponse::Failed("this replica is still starting".into()),
         },
         _ => PeerResponse::Failed("not a call".into()),

@@ -103,7 +103,7 @@ async fn the_largest_command_is_replicated_and_a_larger_one_is_refused() {
 async fn a_large_call_and_a_large_answer_do_not_block_each_other() {
     let (_cluster, nodes) = Cluster::patient([1, 2]).simulated().await;
     until_all_read(&nodes, &["before"]).await;
-    nodes[1].replica.set_call_handler(Arc::new(|_| async { vec![0; 2 * ENTRY_BYTES] }.boxed()));
+    nodes[1].replica.set_call_handler(Arc::new(|_, _| async { vec![0; 2 * ENTRY_BYTES] }.boxed()));
     let call = |bytes| nodes[0].replica.call(nodes[1].id(), vec![0; bytes], soon());
     tokio::try_join!(call(0), call(2 * ENTRY_BYTES)).expect("both are answered");
 }

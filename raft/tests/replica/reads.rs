@@ -63,7 +63,7 @@ async fn a_follower_reads_and_pings_although_its_calls_have_reached_the_limit_of
     let (_cluster, mut nodes) = Cluster::patient([1, 2, 3]).started().await;
     until_all_read(&nodes, &["before"]).await;
     let lead = take_leader(&mut nodes).await;
-    lead.replica.set_call_handler(Arc::new(|_| std::future::pending().boxed()));
+    lead.replica.set_call_handler(Arc::new(|_, _| std::future::pending().boxed()));
     let follower = &nodes[0].replica;
     let mut calls = FuturesUnordered::new();
     let refusal = loop {
@@ -88,7 +88,7 @@ async fn a_call_that_is_given_up_before_its_turn_is_not_sent() {
     let (_cluster, nodes) = Cluster::of([1, 2]).simulated().await;
     until_all_read(&nodes, &["before"]).await;
     let (arrive, arrived) = std::sync::mpsc::channel();
-    let handler = move |call| std::future::ready(arrive.send(call)).map(|_| Vec::new()).boxed();
+    let handler = move |_, call| std::future::ready(arrive.send(call)).map(|_| Vec::new()).boxed();
     nodes[1].replica.set_call_handler(Arc::new(handler));
     let call = |byte| nodes[0].replica.call(nodes[1].id(), vec![byte], soon());
     assert_eq!(nodes[0].while_paused(|| call(1).now_or_never()), None);

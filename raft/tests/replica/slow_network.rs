@@ -84,7 +84,7 @@ async fn a_big_entry_has_the_time_that_a_narrow_network_takes() {
 
     // A large call gets that time too, although the call before it is answered meanwhile.
     let answer = |call: Vec<u8>| vec![0; if call.is_empty() { 12 * MIB } else { 0 }];
-    lead.replica.set_call_handler(Arc::new(move |call| async move { answer(call) }.boxed()));
+    lead.replica.set_call_handler(Arc::new(move |_, call| async move { answer(call) }.boxed()));
     let follower = nodes.iter().find(|node| node.id() != lead.id()).expect("there are three");
     let call = |bytes| follower.replica.call(lead.id(), vec![0; bytes], soon());
     tokio::try_join!(call(1), call(12 * MIB)).expect("both are answered");

@@ -24,7 +24,7 @@ impl Pair {
     /// Both have applied that the upgrade is finished, and that there is an administrator `ops`.
     async fn secured() -> Self {
         let pair = Self::of(|node_id| replica(node_id, Some(1)));
-        pair.leader_log.set_peer(Arc::new(PeerCallHandler::to(&pair.follower)));
+        pair.leader_log.set_peer(call_handler(&pair.follower));
         let (operator, deadline) = (pair.leader.by_operator(), pair.leader.deadline());
         let finished = operator.finish_upgrade(deadline).await.expect("all are new");
         assert_eq!(finished.cluster_version, 2);
@@ -200,7 +200,7 @@ async fn signing_keys_need_the_same_secrets_key_on_all_replicas() {
 }
 
 /// A replica of the first release, which cannot read any of the new questions.
-fn first_release(_call: Vec<u8>) -> CallFuture {
+fn first_release(_from: u64, _call: Vec<u8>) -> CallFuture {
     let why = format!("{UNREADABLE_CALL}: invalid value");
     let reply: Reply = Err(Unavailable::Refused(why).into());
     Box::pin(async move { encode(&reply).expect("small") })
@@ -209,7 +209,7 @@ fn first_release(_call: Vec<u8>) -> CallFuture {
 #[tokio::test(start_paused = true)]
 async fn an_upgrade_is_finished_when_all_members_are_new() {
     let pair = Pair::new();
-    pair.leader_log.set_peer_of(2, Arc::new(PeerCallHandler::to(&pair.follower)));
+    pair.leader_log.set_peer_of(2, call_handler(&pair.follower));
     let (operator, deadline) = (pair.leader.by_operator(), pair.leader.deadline());
     let too_early = operator.change_access(removal_of_ops(), deadline).await;
     refused_with(too_early.expect_err("version 1"), 503, "`signpost cluster finish-upgrade`");
@@ -219,7 +219,7 @@ async fn an_upgrade_is_finished_when_all_members_are_new() {
     let old = operator.finish_upgrade(deadline).await.expect_err("replica 3 is old");
     refused_with(old, 503, "replica 3 runs an earlier release");
     assert_eq!(pair.leader_log.proposed(), []);
-    pair.leader_log.set_peer_of(3, Arc::new(PeerCallHandler::to(&pair.follower)));
+    pair.leader_log.set_peer_of(3, call_handler(&pair.follower));
     // Any replica takes the call.
     let finished = pair.follower.by_operator().finish_upgrade(deadline).await.expect("all new");
     assert_eq!(pair.leader_log.proposed(), [RouteCommand::SetClusterVersion(2)]);

@@ -19,7 +19,7 @@ use super::scene::{ClusterScene, HOST, Port, Wires};
 use crate::errors::Unavailable;
 use crate::fake_log::{Rounds, master};
 use crate::liveness::evidence::ConnectionState;
-use crate::service::PeerCallHandler;
+use crate::service::call_handler;
 use crate::service::forwarding::{Envelope, Reply, decode, encode};
 use crate::service::request::{Answer, Request};
 
@@ -306,7 +306,7 @@ async fn in_the_networks_that_an_operator_gives_brokers_are_dialled_wherever_the
 
 /// Answers the leader like a replica of the release that knows [`Request::ConnectionStates`] and no [`Request::Probe`].
 fn earlier_release(
-    replica: &PeerCallHandler,
+    replica: &CallHandler,
     unread: &Mutex<Vec<String>>,
     request: Vec<u8>,
 ) -> CallFuture {
@@ -317,7 +317,7 @@ fn earlier_release(
         return Box::pin(async move { encode(&refused).expect("small") });
     };
     let unknown = keys.iter().position(|key| key.name.is_empty());
-    let answer = replica.handle(1, request);
+    let answer = replica(1, request);
     Box::pin(async move {
         let reply: Reply = decode(&answer.await).expect("a reply");
         let Ok(Answer::ConnectionStates(mut states)) = reply else { panic!("{reply:?}") };
@@ -334,7 +334,7 @@ async fn replicas_of_the_earlier_release_are_asked_what_they_can_read() {
         let scene = ClusterScene::new();
         let unreadable = Arc::new(Mutex::new(Vec::new()));
         for id in 2..=3 {
-            let replica = PeerCallHandler::to(&scene.replica(id).service);
+            let replica = call_handler(&scene.replica(id).service);
             let unread = Arc::clone(&unreadable);
             scene.leader().intercept(id, move |call| earlier_release(&replica, &unread, call));
         }
@@ -372,9 +372,9 @@ async fn a_late_report_gives_a_killed_broker_no_second_grace() {
         let wires = scene.replicated(&[1, 2, 3], &stock()).await;
         sleep(2 * GRACE).await;
         let killed = Instant::now();
-        let leader = PeerCallHandler::to(&scene.leader().service);
+        let leader = call_handler(&scene.leader().service);
         scene.replica(3).intercept(1, move |request| {
-            let answer = leader.handle(3, request);
+            let answer = leader(3, request);
             Box::pin(sleep_until(killed + Duration::from_millis(late_ms)).then(|()| answer))
         });
         scene.kill(wires);

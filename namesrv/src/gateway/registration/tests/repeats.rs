@@ -1,6 +1,5 @@
 //! Registrations that say nothing new, and those that do.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use signpost_remoting::body::registration::crc32;
@@ -12,7 +11,7 @@ use tokio::time::sleep;
 
 use super::scene::{ClusterScene, with_stock};
 use crate::fake_log::{Proposals, Rounds, master};
-use crate::service::PeerCallHandler;
+use crate::service::call_handler;
 
 #[tokio::test(start_paused = true)]
 async fn what_three_replicas_are_told_is_logged_once_and_repeats_are_not_read() {
@@ -53,7 +52,7 @@ async fn renewals_go_on_after_one_of_them_has_panicked() {
     let follower = scene.replica(2);
     follower.intercept(1, |_| panic!("as planned"));
     assert_eq!(wires.to(2).ask(stock.registration()).await.code, response::SYSTEM_ERROR);
-    follower.log.set_peer_of(1, Arc::new(PeerCallHandler::to(&scene.leader().service)));
+    follower.log.set_peer_of(1, call_handler(&scene.leader().service));
     wires.register_ok(&stock).await;
 }
 

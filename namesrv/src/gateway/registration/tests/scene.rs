@@ -26,7 +26,7 @@ use crate::gateway::Gateway;
 use crate::liveness::connections::ConnectionTable;
 use crate::machine::View;
 use crate::routes::command::RouteCommand;
-use crate::service::{NameService, PeerCallHandler};
+use crate::service::{NameService, call_handler};
 
 /// Bytes that a connection holds before its writer waits.
 const PIPE_BYTES: usize = 256 * 1024;
@@ -119,7 +119,7 @@ impl SceneReplica {
         to: NodeId,
         answer: impl Fn(Vec<u8>) -> CallFuture + Send + Sync + 'static,
     ) {
-        self.log.set_peer_of(to, Arc::new(answer));
+        self.log.set_peer_of(to, Arc::new(move |_, call| answer(call)));
     }
 
     pub(super) fn connect(&self) -> Wire {
@@ -145,7 +145,7 @@ impl ClusterScene {
         }
         for of in replicas.values() {
             for (id, other) in &replicas {
-                of.log.set_peer_of(*id, Arc::new(PeerCallHandler::to(&other.service)));
+                of.log.set_peer_of(*id, call_handler(&other.service));
             }
         }
         Self { replicas, hosts }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::*;
 use crate::fake_log::Rounds;
 use crate::routes::command::BrokerKey;
-use crate::service::PeerCallHandler;
+use crate::service::call_handler;
 
 #[tokio::test(start_paused = true)]
 async fn a_follower_shows_the_leaders_leases_and_compares_digests() {
@@ -14,7 +14,7 @@ async fn a_follower_shows_the_leaders_leases_and_compares_digests() {
     log.begin_term(2, 2);
     // The new term has begun with an entry.
     leaders_log.append_blank();
-    log.set_peer_of(2, Arc::new(PeerCallHandler::to(&leader)));
+    log.set_peer_of(2, call_handler(&leader));
     let http = router(Arc::clone(&service), AdminToken::new(TOKEN).expect("long enough"));
     let (scene, visitor) = (ConsoleScene { log, service, http }, Browser::new());
     let register = |name| RouteCommand::Register(registration(name, 1, &["orders"]));
