@@ -100,7 +100,7 @@ async fn speaks_rocketmq(replica: &str) -> bool {
 mod tests {
     use futures_util::{SinkExt as _, StreamExt as _};
     use signpost_client::TcpDialer;
-    use signpost_remoting::{FrameCodec, RemotingCommand, response};
+    use signpost_remoting::{FrameCodec, response};
     use tokio_util::codec::Framed;
 
     use super::*;

@@ -145,7 +145,7 @@ impl fmt::Display for Tally {
 
 #[cfg(test)]
 mod tests {
-    use signpost_producer::{Cause, MessageQueue, SendStatus};
+    use signpost_producer::{Cause, MessageQueue};
 
     use super::*;
 

@@ -1,10 +1,9 @@
 //! The stored message and the batch: real records, round trips, hostile bytes.
 
-use bytes::Bytes;
 use proptest::prelude::*;
 use signpost_testkit::{assert_contains, hex};
 
-use super::batch::{self, BatchMessage};
+use super::batch::BatchMessage;
 use super::*;
 
 /// A record written by a stock 4.9.8 broker.

@@ -1,6 +1,6 @@
 //! Random commands against the promises of a group.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use signpost_testkit::random::{Random, seeded};
 

@@ -8,7 +8,6 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::evidence::GroupEvidence;
-use super::heartbeats::Heartbeats;
 use super::plan::next_change;
 use super::*;
 use crate::liveness::evidence::Dialled;
