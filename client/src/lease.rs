@@ -7,9 +7,9 @@
 //!   then. Heartbeats go on while a write is in flight, which may take longer than the ttl.
 //! - 410, `moved` or another history: the registration is gone. Register again under a higher seq.
 //! - `stale`: continue above the seq that the name service knows.
-//! - `superseded`: stop, because another process has registered this broker. Nothing else stops a lease. But a process that
-//!   has never been registered continues above the highest known incarnation: perhaps the clock of its host is behind. A
-//!   live process at another address keeps the registration anyway.
+//! - `superseded`: stop, because another process has registered this broker. No other refusal stops the keeper. A process
+//!   that has never been registered does not stop, because its host's clock may be behind: it retries above the highest
+//!   known incarnation. Without `takeover`, that retry does not replace a live process at another address.
 //! - Everything else is tried again later, with backoff. A registration keeps its seq while its content is the same, because
 //!   it is idempotent. After a patch with an unknown outcome a whole registration follows, under a higher seq. It is right
 //!   whether the patch was executed or not.

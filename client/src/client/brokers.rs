@@ -75,7 +75,7 @@ impl Client {
     /// `POST /v1/brokers/…/heartbeat`: renews the lease.
     ///
     /// # Errors
-    /// 410: register again; 409 `superseded`: stop.
+    /// 410 or 409 `moved`: register again. 409 `superseded`: stop.
     pub async fn heartbeat(&self, broker: &BrokerIdentity, beat: Heartbeat) -> CallResult<Renewed> {
         let request = Request::write(Method::POST, broker.path("/heartbeat")).body(&beat);
         self.json(&Request { kind: RequestKind::Idempotent, history_bound: true, ..request }).await

@@ -155,8 +155,8 @@ impl Driver {
                 let (epoch, ttl_ms) = (registered.epoch, registered.lease_ttl_ms);
                 tracing::info!(%broker, epoch, ttl_ms, "registered");
             }
-            // A restored cluster knows the epoch from its backup, but not the topics that have changed since. Once this
-            // client knows the new uuid, that cluster accepts the old epoch. So its success counts as a refusal.
+            // A cluster that was restored from a backup accepts the old epoch, but lacks the topics that have changed
+            // since. So a success from another cluster than the one that has registered this broker counts as a refusal.
             Reply::Renewed(_) | Reply::Patched(_) if freshness.cluster != self.registered_in => {
                 tracing::warn!(%broker, "the name cluster is another one: registering again");
                 return Reply::Refused(Refusal::OtherHistory);

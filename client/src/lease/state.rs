@@ -255,7 +255,7 @@ impl Lease {
                 self.renewed(sent_at, registered.lease_ttl_ms);
             }
             Reply::Renewed(renewed) => self.renewed(sent_at, renewed.lease_ttl_ms),
-            // A patch is not counted as a renewal here.
+            // The leader renews the lease for a patch, but its answer has no ttl. So the next heartbeat stays due as before.
             Reply::Patched(_) => self.write.failures = 0,
             Reply::Unregistered => self.phase = UNREGISTERED,
             Reply::Refused(refusal) if self.phase == Phase::Leaving => match kind {

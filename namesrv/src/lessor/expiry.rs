@@ -67,8 +67,8 @@ impl Lessor {
         if state.reconciled_index.replace(view.applied) != Some(view.applied) {
             state.reconcile(&view.tables, now);
         }
-        // A registration or patch counts as a heartbeat, but it waits while a command with many topics is applied. So its
-        // broker is not overdue while it waits here, or is committed and the early tables show a new row for the broker.
+        // A registration or patch counts as a heartbeat, but a command with many topics can delay it. While such a command
+        // is applied, a broker is not overdue if its own write waits at this leader, or if that command changes its row.
         let early = self.published.load_for(&[], round.index);
         let is_held_up = |key: &BrokerKey| {
             let row_in = |view: &View| view.tables.registration(key).map(Arc::as_ptr);
@@ -78,8 +78,8 @@ impl Lessor {
         self.begin_expiries(state, overdue, &round, ExpiryCause::Silent);
     }
 
-    /// Records for each broker in `checked` whether its process has ended. Then proposes the expiry of the brokers in `due`,
-    /// unless the brake holds or they renewed their leases after `round` began. Returns those whose expiry is proposed.
+    /// Records for each broker in `checked` whether its process has ended. Then proposes the expiry of each broker in `due`
+    /// that has not renewed since `round` began, and returns these brokers. If the brake holds, it proposes none.
     pub(crate) fn expire_ended_processes<'b>(
         self: &Arc<Self>,
         round: &Round,

@@ -108,7 +108,7 @@ impl ReadRounds {
         Ok(round)
     }
 
-    /// Waits until the tables hold all writes of earlier leaders, and returns the term. Only a new term needs a round.
+    /// Waits until the tables hold all writes of earlier leaders, and returns the term. One round in each term is enough.
     pub(crate) async fn caught_up_term(&self, deadline: Instant) -> Result<Term, ServiceError> {
         let term = self.latest_term.load(Ordering::Acquire);
         let is_current = term >= self.status.borrow().term;

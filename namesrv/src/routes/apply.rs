@@ -47,7 +47,7 @@ impl RouteTables {
         let summary = Summary::of(&command);
         let outcome =
             self.execute(index, planted::command(self, command), caller.as_ref(), pace).await;
-        // Brokers also register again when only their data version has changed.
+        // A registration that changes no route, for example one with only a new data version, is left out of the history.
         let summary = summary.and_then(|summary| summary.after(&outcome)).filter(|summary| {
             let has_moved = || self.broker(&summary.subject).is_some_and(|of| of.modified == index);
             summary.action != Action::Changed || self.history.touched.1 > 0 || has_moved()
