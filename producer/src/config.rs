@@ -43,8 +43,9 @@ pub struct ProducerConfig {
     /// How long a send may take, all attempts together (RocketMQ `sendMsgTimeout`).
     #[default(Duration::from_secs(3))]
     pub send_timeout: Duration,
-    /// How long one attempt may take if another may follow (RocketMQ `sendMsgMaxTimeoutPerRequest`). A broker that
-    /// hangs costs no more than this. The last attempt has all the time that is left.
+    /// How long one attempt may take if another may follow (RocketMQ `sendMsgMaxTimeoutPerRequest`, which by default
+    /// sets no limit). A broker that hangs costs no more than this, but one that is only slower may store the message once
+    /// for each attempt. The last attempt has all the time that is left.
     #[default(Duration::from_secs(1))]
     pub attempt_timeout: Duration,
     /// Attempts after the first (RocketMQ `retryTimesWhenSendFailed`).
