@@ -68,6 +68,11 @@ impl Beat {
     /// RocketMQ's default.
     pub(crate) const TIMEOUT: Duration = Duration::from_secs(10);
 
+    /// Whether its sender is a member of this group.
+    pub(super) fn is_of_member(&self, group: &Group) -> bool {
+        self.cluster == group.cluster && group.is_at(self.id, &self.address)
+    }
+
     /// The time-out of a broker that asks for this many milliseconds.
     pub(crate) fn timeout_of(asked_ms: Option<i64>) -> Duration {
         let asked = asked_ms.and_then(|ms| u64::try_from(ms).ok()).filter(|ms| *ms > 0);
@@ -301,7 +306,7 @@ impl Heartbeats {
                     beat.progress.max(*before_start).filter(|_| beat.cluster == group.cluster)
                 })
             });
-            let is_member = |beat: &Beat| group.is_some_and(|of| of.is_at(beat.id, &beat.address));
+            let is_member = |beat: &Beat| group.is_some_and(|group| beat.is_of_member(group));
             let is_old = |entry: &Entry| now > entry.at + KEPT_FOR && !is_member(&entry.beat);
             let old = brokers.extract_if(.., |broker| {
                 Some(*broker) != latest && self.entries.get(broker).is_some_and(is_old)

@@ -124,7 +124,7 @@ impl Controller {
     pub(crate) fn hear(&self, connection: u64, name: &str, beat: Beat) {
         // A member is heard even if the table is full. Otherwise other brokers could make a live master look dead.
         let view = self.published.peek();
-        let is_member = view.tables.group(name).is_some_and(|of| of.is_at(beat.id, &beat.address));
+        let is_member = view.tables.group(name).is_some_and(|group| beat.is_of_member(group));
         let now = self.now();
         let mut heartbeats = self.heartbeats.lock();
         if is_member || heartbeats.has_room_for(name, &beat) {

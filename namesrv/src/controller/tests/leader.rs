@@ -38,6 +38,7 @@ async fn members_are_heard_even_if_other_brokers_have_filled_the_table_of_heartb
     (0..=BROKERS_MAX).for_each(|number| controller.hear(1, &number.to_string(), beat(1)));
     scene.log.apply(RouteCommand::SetClusterVersion(ACCESS_VERSION));
     scene.log.add_pair(&scene.service, "a", true);
+    controller.hear(1, "a", Beat { cluster: "D".into(), address: "a-1:10911".into(), ..beat(1) });
     let heard = controller.heard_of(&["a".into(), "0".into(), BROKERS_MAX.to_string()]);
     assert_eq!(Vec::from_iter(heard.iter().map(Vec::len)), [2, 1, 0]);
 }
