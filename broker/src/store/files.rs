@@ -31,8 +31,8 @@ impl OpenFiles {
     /// A numbered file, which must be there.
     pub(super) fn get(&self, directory: &str, start: u64) -> io::Result<FileHandle> {
         // It is opened under the lock, so that no file is put in that was removed meanwhile.
-        let open = || self.disk.open(directory, start);
-        self.open.lock().try_get_or_insert((directory.to_owned(), start), open).cloned()
+        let (key, open) = ((directory.to_owned(), start), || self.disk.open(directory, start));
+        self.open.lock().try_get_or_insert(key, open).cloned()
     }
 
     /// Makes a numbered file.
