@@ -1,7 +1,7 @@
 //! Counts the requests on 9876 by request and response code, and measures those that could not be answered at once.
 //!
-//! Counting a request costs one relaxed addition, in memory that few connections share. The shards are added up when the metrics are
-//! read. Unknown codes share one label, so that clients cannot create labels.
+//! Counting a request costs one relaxed addition, in memory that few connections share. The shards are added up when
+//! the metrics are read. Unknown codes share one label, so that clients cannot create labels.
 
 use std::array::from_fn;
 use std::sync::OnceLock;

@@ -46,7 +46,7 @@ impl RouteTables {
         })
     }
 
-    /// Whether stock producers send this topic's messages to a broker whatever permission the route shows. They do if
+    /// Whether producers send this topic's messages to a broker whatever permission the route shows. They do if
     /// the route's order configuration, or the mapping of a static topic, gives it a queue.
     pub(crate) fn is_pinned_to(&self, topic: &str, broker: &str, with_order_conf: bool) -> bool {
         let mapping = self.queue(topic, broker).and_then(|row| row.mapping.as_ref());

@@ -198,7 +198,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn shares_that_are_written_by_hand_are_those_of_the_rows() {
+    fn shares_that_are_computed_without_a_row_are_those_of_the_rows() {
         let queues =
             QueueConfig { read_queues: 1, write_queues: 70_000, perm: 6, sys_flag: 9, order: true };
         assert_eq!(signpost_raft::codec::encode(&queues).expect("small"), queues.encoded());

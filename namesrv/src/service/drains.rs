@@ -126,7 +126,7 @@ pub(crate) fn refuse_unsafe_drain(
     let is_pinned = |topic: &&Name| tables.is_pinned_to(topic, broker, with_order_conf);
     if let Some(topics) = name_some(tables.topics_of(broker).filter(is_pinned).map(AsRef::as_ref)) {
         reasons.push(format!(
-            "{broker} is in the order configuration or static mapping of {topics}, so stock \
+            "{broker} is in the order configuration or static mapping of {topics}, so \
              producers would still send to it: take it out there first, or force the drain"
         ));
     }
