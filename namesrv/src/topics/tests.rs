@@ -310,9 +310,34 @@ async fn a_broker_that_asks_has_its_full_time_for_each_change() {
     }
     let is_pending = |topic| !pending::of_topic(&scene.tables(), topic).is_empty();
     assert_eq!((is_pending("U"), is_pending("T")), (false, true));
+    let others = ["b", "c", "d", "e"];
+    for name in others {
+        scene.register(registration(name, 1, &[])).await.expect("registered");
+    }
+    sleep(Duration::from_millis(100)).await;
     scene.register(registration("a", 2, &[])).await.expect("it has deleted the topic");
-    sleep(Duration::from_secs(2)).await;
+    // Brokers that leave one after the other must not put off the leader's next look.
+    for name in others {
+        sleep(Duration::from_millis(500)).await;
+        scene.log.apply(unregistration(master(name)));
+    }
     assert!(!scene.is_pending(), "the broker cannot create the topic again until then");
+}
+
+#[tokio::test(start_paused = true)]
+async fn many_pending_changes_of_one_broker_do_not_hold_up_another() {
+    let scene = Scene::new();
+    for (broker, topics) in [("a", 0..50), ("b", 50..51)] {
+        let row = format!(r#"{{"{broker}":{{"delete":1}}}}"#);
+        topics.for_each(|n| drop(scene.log.apply(put_kv(PENDING_TOPICS, &format!("T{n}"), &row))));
+        scene.log.apply(RouteCommand::Register(registration(broker, 1, &[])));
+        scene.log.set_proposals(Proposals::Hold);
+        for _ in 0..10 {
+            sleep(Duration::from_secs(1)).await;
+            scene.log.decide(Decision::Apply);
+        }
+    }
+    assert!(scene.is_pending() && pending::of_topic(&scene.tables(), "T50").is_empty());
 }
 
 #[tokio::test(start_paused = true)]

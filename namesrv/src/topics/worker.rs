@@ -10,7 +10,7 @@ use futures_util::{StreamExt as _, stream};
 use signpost_api::TopicPut;
 use signpost_raft::machine::Index;
 use tokio::sync::broadcast::error::RecvError;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, timeout_at};
 
 use super::holders::Reach;
 use super::locked::LockedTopic;
@@ -25,6 +25,8 @@ use crate::service::NameService;
 
 /// The pause between two looks at the pending changes.
 const INTERVAL: Duration = Duration::from_secs(1);
+/// The same when a broker has registered. Each look reads all rows, so brokers that register together share one.
+const INTERVAL_MIN: Duration = Duration::from_millis(50);
 /// The first and the longest pause before a broker that does not confirm is told again. The pause doubles each time.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
@@ -54,15 +56,17 @@ impl NameService {
         let mut registrations = self.registrations.subscribe();
         let (mut retries, mut seen) = (BTreeMap::<BrokerName, Retry>::new(), FirstSeen::new());
         loop {
-            tokio::select! {
-                () = sleep(INTERVAL) => {}
-                change = registrations.recv() => match change {
+            let (looked_at, mut pause) = (Instant::now(), INTERVAL);
+            while let Ok(change) = timeout_at(looked_at + pause, registrations.recv()).await {
+                match change {
                     Ok(Some(change)) if matches!(change.what, RegistrationEvent::Began) => {
                         retries.remove(&change.key.name);
                     }
                     Ok(None) | Err(RecvError::Lagged(_)) => retries.clear(),
-                    _ => continue,
+                    Ok(Some(_)) => continue,
+                    Err(RecvError::Closed) => return,
                 }
+                pause = INTERVAL_MIN;
             }
             if self.log.status().role != Role::Leader
                 || !pending::is_any(&self.published.load().tables)
@@ -99,6 +103,9 @@ impl NameService {
                 if let Err(why) = self.tell_pending_topic(&topic, &name, seen).await {
                     tracing::debug!(broker = %name, topic, why = why.to_string(), "a broker does not have a topic's change yet");
                     return (name, Some(topic));
+                }
+                if now.elapsed() >= DEADLINE {
+                    break; // The rest can wait: other brokers may have come back meanwhile.
                 }
             }
             (name, None)
