@@ -11,7 +11,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use signpost_raft::blocking::run_blocking;
 use signpost_raft::machine::Index;
-use tokio::time::{Instant, sleep};
+use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::NameService;
 use crate::access::Caller;
@@ -26,6 +27,8 @@ use crate::topics::is_of_brokers;
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 /// Between two log entries that say how much of a drain is left.
 const COUNT_INTERVAL: Duration = Duration::from_secs(60);
+/// For how long after its caller's deadline a proposed change may keep other changes of drains waiting.
+const OUTCOME_WITHIN: Duration = Duration::from_secs(60);
 
 /// What a replica knows of drains beside the tables.
 #[derive(Debug, Default)]
@@ -33,7 +36,7 @@ pub(crate) struct DrainClocks {
     /// When each drain was as its row says, by the index at which it was counted.
     counted: Mutex<BTreeMap<Index, Instant>>,
     /// Drains begin one at a time. Otherwise two brokers could each leave a topic to the other.
-    beginning: tokio::sync::Mutex<()>,
+    beginning: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl DrainClocks {
@@ -50,15 +53,15 @@ impl DrainClocks {
 
 impl NameService {
     pub(super) async fn lead_drain(
-        &self,
+        self: &Arc<Self>,
         caller: &Caller,
         broker: BrokerName,
         begin: Option<(u64, String)>,
         force: bool,
         deadline: Instant,
     ) -> Result<Written, ServiceError> {
-        let turn = tokio::time::timeout_at(deadline, self.drains.beginning.lock()).await;
-        let _turn = turn.map_err(|_| ServiceError::overloaded("changes of drains"))?;
+        let turn = timeout_at(deadline, Arc::clone(&self.drains.beginning).lock_owned()).await;
+        let turn = turn.map_err(|_| ServiceError::overloaded("changes of drains"))?;
         let term = self.rounds.confirm_as_leader(deadline).await?.term;
         self.require_finished_upgrade()?;
         let view = self.published.load();
@@ -71,7 +74,15 @@ impl NameService {
             None => DrainChange::End,
         };
         let command = RouteCommand::ChangeDrain { broker, change };
-        self.proposals.write(caller, command, Some(term), deadline).await
+        // The entry may be applied after its caller has given up, and the next check must see it.
+        let (this, caller) = (Arc::clone(self), caller.clone());
+        let (sender, written) = oneshot::channel();
+        self.spawn(async move {
+            let (_turn, deadline) = (turn, deadline + OUTCOME_WITHIN);
+            sender.send(this.proposals.write(&caller, command, Some(term), deadline).await).ok();
+        });
+        let written = timeout_at(deadline, written).await.ok().and_then(Result::ok);
+        written.unwrap_or_else(|| Err(ServiceError::unknown("the change is not applied yet")))
     }
 
     /// Counts the time of all drains, and while this replica leads, writes it down and ends them.

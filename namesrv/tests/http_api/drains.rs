@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use signpost_namesrv::fake_log::{mapping, put_kv, registration};
+use signpost_namesrv::fake_log::{Decision, Proposals, mapping, put_kv, registration};
 use signpost_namesrv::routes::command::{DrainChange, RouteCommand};
 use tokio::time::{Instant, sleep};
 
@@ -64,8 +64,15 @@ async fn a_drain_outlasts_registrations_and_ends_on_time() {
 #[tokio::test(start_paused = true)]
 async fn the_last_writable_queues_of_a_topic_are_drained_only_by_force() {
     let api = pair().await;
-    let (a, b) = tokio::join!(drain(&api, "broker-a", 60_000), drain(&api, "broker-b", 60_000));
-    assert_eq!((a.status, b.status, &*b.reason()), (200, 503, "refused"), "{a:?} {b:?}");
+    // The first drain is applied only after its caller's deadline, when the second one has been asked for.
+    api.log.set_proposals(Proposals::Hold);
+    assert_eq!(drain(&api, "broker-a", 60_000).await.status, 504);
+    api.log.set_proposals(Proposals::Apply);
+    let (b, _) = tokio::join!(drain(&api, "broker-b", 60_000), async {
+        sleep(Duration::from_millis(100)).await;
+        api.log.decide(Decision::Apply)
+    });
+    b.assert_refused(503, "refused");
     assert!(b.problem().detail.contains("last writable queues of T:"), "{b:?}");
     assert_eq!(drain(&api, "broker-a", 90_000).await.status, 200, "it may be prolonged");
     api.put("/v1/drains/broker-b", r#"{"forMs":60000,"reason":"all","force":true}"#).await;
