@@ -225,7 +225,7 @@ impl Summary {
         Ok(Self {
             header: backup.header.clone(),
             digest: format!("{:032x}", tables.digest()),
-            brokers: tables.registrations().count(),
+            brokers: tables.registrations().len(),
             topics: tables.topics().count(),
             kv_values: tables.users_kv().count(),
             credentials: tables.access().credentials().count(),

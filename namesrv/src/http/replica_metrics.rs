@@ -79,7 +79,7 @@ impl ReplicaMetrics {
         out.one("quorum_age_seconds", help, ConstGauge::new(quorum_age))?;
         let (tables, reads) = (&view.tables, self.service.reads());
         let (leases, brake_holds) = self.service.lessor.gauges();
-        let registrations = tables.registrations().count() as u64;
+        let registrations = tables.registrations().len() as u64;
         let groups = tables.groups().count() as u64;
         let proposals = self.service.proposals.in_flight.taken() as u64;
         let cached = reads.answer_cache_bytes() as u64;

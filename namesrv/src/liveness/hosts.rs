@@ -30,7 +30,7 @@ impl NameService {
         if hosts.get(key) == Some(&host) {
             return;
         }
-        let hosts_max = 1_024 + 2 * view.tables.registrations().count();
+        let hosts_max = 1_024 + 2 * view.tables.registrations().len();
         if hosts.len() >= hosts_max {
             hosts.retain(|key, _| view.tables.registration(key).is_some());
         }

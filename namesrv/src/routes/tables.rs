@@ -129,7 +129,7 @@ impl RouteTables {
     }
 
     /// All live registrations, sorted by key.
-    pub fn registrations(&self) -> impl Iterator<Item = &Arc<Registration>> {
+    pub fn registrations(&self) -> impl ExactSizeIterator<Item = &Arc<Registration>> {
         self.live.values()
     }
 

@@ -62,7 +62,7 @@ pub(super) async fn page(request: &PageRequest, caller: &AdmittedCaller) -> Page
         @if has_data {
             div.tiles {
                 div { b { (answering) " of " (ids.len()) } span { "replicas answer" } }
-                a href=(Section::Brokers.path()) { b { (count(tables.registrations().count())) } span { "brokers" } }
+                a href=(Section::Brokers.path()) { b { (count(tables.registrations().len())) } span { "brokers" } }
                 a href=(Section::Topics.path()) { b { (count(tables.topics_len())) } span { "topics" } }
                 a href=(Section::Alarms.path()) {
                     b { (alarms.as_ref().map_or("?".to_owned(), |alarms| count(alarms.len()))) } span { "alarms" }
