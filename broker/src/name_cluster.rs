@@ -192,7 +192,9 @@ impl NameCluster {
     ) -> PendingTopicChanges<'a> {
         let began = *asked_at.insert(Instant::now());
         let epoch = self.epoch();
-        let asked = self.client.kv_namespace(PENDING_TOPICS, ReadMode::Linearizable).await;
+        // Rows for brokers that never come back stay for ever, so the whole table may be large.
+        let quoted = serde_json::Value::from(&*self.broker_name).to_string();
+        let asked = self.client.kv_containing(PENDING_TOPICS, &quoted).await;
         let todo = |(topic, text): (String, String)| {
             let mut todos: TopicTodos = serde_json::from_str(&text).ok()?;
             Some((topic, todos.remove(&self.broker_name)?))

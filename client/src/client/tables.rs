@@ -138,6 +138,20 @@ impl Client {
         self.json_or_absent(mode.request(format!("/v1/kv/{}", encode_name(namespace)))).await
     }
 
+    /// Like a linearizable [`Self::kv_namespace`], but values that do not contain `text` may be left out. A replica of the
+    /// first release refuses that filter, and is asked for all values.
+    pub async fn kv_containing(
+        &self,
+        namespace: &str,
+        text: &str,
+    ) -> CallResult<Option<KvNamespace>> {
+        let request = ReadMode::Linearizable.request(format!("/v1/kv/{}", encode_name(namespace)));
+        match self.json_or_absent(request.clone().query("containing", text)).await {
+            Err(error) if error.status() == Some(400) => self.json_or_absent(request).await,
+            answer => answer,
+        }
+    }
+
     /// `PUT /v1/kv/{namespace}/{key}`, if its `modified` is `if_index` (0: it must not exist).
     ///
     /// # Errors

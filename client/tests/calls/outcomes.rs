@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hyper::Method;
-use signpost_client::types::{Conflict, Registration, headers};
+use signpost_client::types::{Conflict, PENDING_TOPICS, Registration, headers};
 use signpost_client::{CallError, Cause, Client, Options, ReadMode};
 use signpost_testkit::name_cluster::{FakeCluster, Mode, Scripted};
 use tokio::time::Instant;
@@ -134,6 +134,15 @@ async fn retry_after_is_kept_to_within_the_deadline() {
     let error = client.put_kv("n", "k", "v", None).await.unwrap_err();
     assert!(error.is_definite() && error.status() == Some(429), "{error}");
     assert!(started.elapsed() < Duration::from_secs(1), "it does not wait for what cannot be");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_that_refuses_the_filter_of_values_is_asked_for_all() {
+    let (fake, client) = with_client(FakeCluster::new(1));
+    fake.script(0, [Scripted::problem(400, "")]);
+    client.kv_containing(PENDING_TOPICS, "a").await.expect("answered at the second try");
+    let queries = fake.seen(&Method::GET, "/v1/kv").into_iter().map(|seen| seen.query);
+    assert_eq!(Vec::from_iter(queries), ["containing=a", ""]);
 }
 
 #[tokio::test(start_paused = true)]

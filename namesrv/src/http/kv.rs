@@ -2,9 +2,9 @@
 
 use signpost_api as types;
 
-use super::names::{self, Checked, require};
+use super::names::{self, Checked, Query, require};
 use super::problem::{HttpError, HttpResult};
-use super::request::{ApiRequest, CallerRequest};
+use super::request::{ApiRequest, CallerRequest, read_options};
 use crate::errors::{Missing, ServiceError};
 use crate::routes::KV_VALUE_BYTES_MAX;
 
@@ -17,14 +17,17 @@ fn names_of<S>(request: &ApiRequest<KvPath, S>) -> Checked<KvPath> {
     Ok(request.path.clone())
 }
 
-/// `GET /v1/kv/{namespace}`: all of its values. A namespace that does not exist is empty.
+/// `GET /v1/kv/{namespace}`: its values, or those that contain a text. A namespace that does not exist is empty.
 pub(super) async fn namespace(request: ApiRequest<String>) -> HttpResult {
-    let namespace = request.path.clone();
+    let (api, namespace, deadline, query) = request.into_read();
     names::kv_name("namespace", &namespace)?;
-    let (view, headers) = request.view_without_topics().await?;
+    let query = Query::parse(query.as_deref(), &["consistency", "min_index", "containing"])?;
+    let (read, text) = (read_options(&query, &deadline)?, query.text("containing"));
+    let view = api.service.reads().view(Some(&[]), &read).await?;
     let rows = view.tables.kv_namespace_rows(&namespace).into_iter().flatten();
+    let rows = rows.filter(|(_, row)| text.is_none_or(|text| row.value.contains(text)));
     let values = rows.map(|(key, row)| (key.to_string(), row.value.to_string())).collect();
-    Ok(headers.json(types::KvNamespace { values }))
+    Ok(api.headers(view.applied, read.consistency).json(types::KvNamespace { values }))
 }
 
 /// `GET /v1/kv/{namespace}/{key}`: one value and its `modified`.

@@ -100,8 +100,11 @@ async fn kv_writes_may_name_the_index_they_build_on() {
     let refused = api.put(&format!("{uri}?if_index=0"), r#"{"value":"x"}"#).await;
     assert_eq!((refused.status, refused.problem().index), (412, Some(modified)));
     assert_eq!(api.delete(&format!("{uri}?if_index=1")).await.status, 412);
-    let all = api.get("/v1/kv/ORDER_TOPIC_CONFIG").await;
-    assert_eq!(all.json(), json!({"values":{"TopicA":"broker-a:4"}}));
+    let all = json!({"TopicA":"broker-a:4"});
+    for (query, values) in [("", &all), ("?containing=a:4", &all), ("?containing=T", &json!({}))] {
+        let listed = api.get(&format!("/v1/kv/ORDER_TOPIC_CONFIG{query}")).await;
+        assert_eq!(listed.json(), json!({"values":values}));
+    }
     assert_eq!(api.delete(&format!("{uri}?if_index={modified}")).await.status, 200);
     assert_eq!(api.get(uri).await.status, 404);
     assert_eq!(api.get("/v1/kv/never").await.json(), json!({"values":{}}));
