@@ -56,7 +56,7 @@ impl Handler for Requests {
                 service.send(connection, request).unwrap_or_else(|refused| now(Err(refused)))
             }
             CONSUMER_SEND_MSG_BACK => {
-                Reply::Later(Box::pin(service.send_back(connection, request)))
+                self.0.store_in_task(connection.clone(), service.send_back(connection, request))
             }
 
             PULL_MESSAGE | LITE_PULL_MESSAGE => later(service.pull(connection, request)),

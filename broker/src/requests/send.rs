@@ -58,14 +58,23 @@ impl Service {
         let room = self.waiting_bytes.clone().try_acquire_many_owned(bytes).map_err(|_| {
             Refused::new(response::SYSTEM_BUSY, "too many messages wait for their topics")
         })?;
-        // This task goes on even if the sender disconnects.
         let storing = self.clone().find_topic_and_store(connection.clone(), send);
-        let task = self.tasks.spawn(storing.inspect(|_| drop(room)));
-        Ok(Reply::Later(Box::pin(async move {
+        Ok(self.store_in_task(connection, storing.inspect(|_| drop(room))))
+    }
+
+    /// Stores messages in a task that goes on if their sender disconnects. It may first have to make the pending changes
+    /// of any topic, and those must not stop halfway.
+    pub(super) fn store_in_task(
+        &self,
+        connection: Connection,
+        storing: impl Future<Output = Result<Option<RemotingCommand>, Refused>> + Send + 'static,
+    ) -> Reply {
+        let task = self.tasks.spawn(storing);
+        Reply::Later(Box::pin(async move {
             // After a panic the outcome is unknown, and a closed connection tells the sender so.
             let answer = task.await.inspect_err(|_| connection.close()).ok()?;
             answer.unwrap_or_else(|refused| Some(refused.into()))
-        })))
+        }))
     }
 
     /// Handles a send that has to wait first. It applies missed topic changes, finds or creates the

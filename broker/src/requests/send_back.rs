@@ -22,13 +22,10 @@ impl Service {
         self: Arc<Self>,
         connection: Connection,
         request: RemotingCommand,
-    ) -> Option<RemotingCommand> {
-        let stored = match self.store_again(request).await {
-            Ok(Some(storing)) => storing.wait().await,
-            Ok(None) => return Some(done()),
-            Err(refused) => return Some(refused.into()),
-        };
-        stored.map_or_else(|error| refuse_or_close(&connection, error), |_| Some(done()))
+    ) -> Result<Option<RemotingCommand>, Refused> {
+        let Some(storing) = self.store_again(request).await? else { return Ok(Some(done())) };
+        let stored = storing.wait().await;
+        Ok(stored.map_or_else(|error| refuse_or_close(&connection, error), |_| Some(done())))
     }
 
     /// Hands the message to the store. `None` means that its group has no retries.

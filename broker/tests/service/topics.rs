@@ -65,7 +65,10 @@ async fn changes_are_finished_though_their_caller_leaves_and_the_broker_stops() 
     let stage = Stage::with_messages("T", 0, &["old"]).await;
     let topic = |name| command(351, &[("topic", name)]);
     let group = |name| command(352, &[("group", name)]);
+    let offset = stage.consumer(&["T"]).await.first("T", 0, 0).await.physical_offset.to_string();
+    let given_back = [("offset", &*offset), ("group", "h"), ("delayLevel", "-1")];
     for (change, question, exists) in [
+        (command(36, &given_back), topic("%DLQ%h"), true),
         (command(17, &topic_fields("U", "1", "6")), topic("U"), true),
         (command(200, &[]).with_body(r#"{"groupName":"g"}"#), group("g"), true),
         (command(207, &[("groupName", "g")]), group("g"), false),
