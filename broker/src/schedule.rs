@@ -208,8 +208,8 @@ impl Service {
                 });
             }
             if progress != written.0 && written.1.elapsed() >= WRITE_EVERY {
-                self.write_progress(&progress).await;
-                written = (progress.clone(), Instant::now());
+                let is_written = self.write_progress(&progress).await;
+                written = (if is_written { progress.clone() } else { written.0 }, Instant::now());
             }
             let earliest = due.iter().flatten().min().copied();
             let until_due =
@@ -316,7 +316,8 @@ impl Service {
         Ok(Some(storing))
     }
 
-    pub(crate) async fn write_progress(&self, progress: &DeliveryProgress) {
+    /// Returns whether the progress is on disk. A failure is logged.
+    pub(crate) async fn write_progress(&self, progress: &DeliveryProgress) -> bool {
         let (path, progress) = (self.schedule.path.clone(), progress.clone());
         let log = self.reader.clone();
         let write = move || {
@@ -324,9 +325,9 @@ impl Service {
             log.sync().map_err(io::Error::other)?;
             table_file::write(&path, &progress)
         };
-        if let Ok(Err(error)) = tokio::task::spawn_blocking(write).await {
-            tracing::error!(%error, "cannot write how far the delayed messages have come");
-        }
+        let written = tokio::task::spawn_blocking(write).await.unwrap_or_else(|it| Err(it.into()));
+        let failure = "cannot write how far the delayed messages have come";
+        written.inspect_err(|error| tracing::error!(%error, "{failure}")).is_ok()
     }
 }
 

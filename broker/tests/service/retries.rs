@@ -77,6 +77,11 @@ async fn delayed_messages_come_once_near_the_pending_limit_and_are_synced_before
     let no_syncs = ["--flush=async", "--flush-interval=1h", "--checkpoint-interval=1h"];
     let options = [&no_syncs[..], &["--delay-levels=1ms", "--pending-max=80KiB"]].concat();
     let stage = stage.restart(&options).await;
+    // The first writes of the progress fail, and no later message causes another one.
+    let obstacle = stage.directory.path().join("delayOffset.json.new");
+    soon("no write is under way", async || std::fs::create_dir(&obstacle).is_ok()).await;
+    tokio::time::sleep(std::time::Duration::from_millis(2_500)).await;
+    std::fs::remove_dir(obstacle).unwrap();
     let progress = || std::fs::read_to_string(stage.directory.path().join("delayOffset.json"));
     soon("all are delivered", async || progress().unwrap().contains(r#""1": 7"#)).await;
     let consumer = stage.consumer(&["T"]).await;
