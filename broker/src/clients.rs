@@ -90,10 +90,10 @@ impl<C: Clone> Clients<C> {
                 continue;
             }
             let group = self.consumers.entry(name.clone()).or_default();
-            let ids = group.ids();
-            group.members.insert(number, member.clone());
+            let is_new = !group.has_id_of(member);
+            let former = group.members.insert(number, member.clone());
             let subscribed = fits && group.subscribe(data, wanted, bytes);
-            if subscribed || ids != group.ids() {
+            if subscribed || is_new || former.is_some_and(|former| !group.has_id_of(&former)) {
                 changed.push((name, group.connections()));
             }
         }
@@ -145,12 +145,13 @@ impl<C: Clone> Clients<C> {
         });
         let mut changed = Vec::new();
         self.consumers.retain(|name, group| {
-            let (ids, count) = (group.ids(), group.members.len());
-            group.members.retain(|number, member| !leaves(true, name, *number, member));
-            self.free_bytes += (count - group.members.len()) * MEMBER_BYTES;
+            let left = group.members.iter().filter(|(at, member)| leaves(true, name, **at, member));
+            let left: Vec<u64> = left.map(|(number, _)| *number).collect();
+            let left: Vec<_> = left.iter().filter_map(|at| group.members.remove(at)).collect();
+            self.free_bytes += left.len() * MEMBER_BYTES;
             if group.members.is_empty() {
                 self.free_bytes += group.bytes;
-            } else if ids != group.ids() {
+            } else if left.iter().any(|member| !group.has_id_of(member)) {
                 changed.push((name.clone(), group.connections()));
             }
             !group.members.is_empty()
@@ -160,7 +161,7 @@ impl<C: Clone> Clients<C> {
 
     /// Ids of a group's members, each once, sorted.
     pub(crate) fn ids(&self, group: &str) -> Vec<String> {
-        self.consumers.get(group).map(|group| group.ids().into_iter().collect()).unwrap_or_default()
+        self.members(group, None).into_keys().collect()
     }
 
     /// What a group wants of a topic, and whether it broadcasts. The error says, in RocketMQ's words, what its members have
@@ -232,8 +233,8 @@ fn shown<C>(members: &Members<C>) -> Vec<ClientConnection> {
 }
 
 impl<C: Clone> ConsumerGroup<C> {
-    fn ids(&self) -> BTreeSet<String> {
-        self.members.values().map(|member| member.shown.client_id.clone()).collect()
+    fn has_id_of(&self, client: &GroupClient<C>) -> bool {
+        self.members.values().any(|member| member.shown.client_id == client.shown.client_id)
     }
 
     fn connections(&self) -> Vec<C> {

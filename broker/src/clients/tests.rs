@@ -39,6 +39,8 @@ fn all_members_are_told_when_one_comes_or_goes_and_only_then() {
     assert_eq!(clients.heartbeat(3, &member("b", 3, 6), beat("g", &[("T", 1)])).0, []);
     assert_eq!(clients.closed(2), []);
     assert_eq!(clients.ids("g"), ["a", "b"]);
+    assert_eq!(clients.heartbeat(3, &member("a", 3, 7), beat("g", &[("T", 1)])).0, g(&[1, 3]));
+    assert_eq!(clients.heartbeat(3, &member("b", 3, 8), beat("g", &[("T", 1)])).0, g(&[1, 3]));
     assert_eq!(clients.unregister(3, None, Some("g")), g(&[1]));
     assert_eq!(clients.unregister(1, None, Some("other")), []);
     assert_eq!(clients.closed(1), [], "nobody is left to be told");
