@@ -11,7 +11,7 @@ use signpost_remoting::{RemotingCommand, Reply, request, response};
 use signpost_testkit::name_cluster::FakeCluster;
 use signpost_testkit::requests::answer_with;
 use signpost_testkit::wait::PATIENCE;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 /// An answer to a pull or to a question for an offset, about a queue whose last message has offset 0.
@@ -26,15 +26,15 @@ fn the_message() -> RemotingCommand {
     answer(response::SUCCESS, 1).with_body(record)
 }
 
-fn client_at(address: &str) -> Client {
+fn client_of(brokers: &[(&str, &str)]) -> Client {
     let names = FakeCluster::new(1);
-    names.put_route("t", &[("a", address)]);
+    names.put_route("t", brokers);
     let names = names.client(Default::default()).with_timeout(PATIENCE);
     Client::of_cluster(names, Default::default(), None)
 }
 
 async fn consumer_at(address: &str) -> PullConsumer {
-    let mq = client_at(address);
+    let mq = client_of(&[("a", address)]);
     let mut consumer = mq.consumer("g").start_pull().await.unwrap();
     consumer.assign(mq.queues("t").await.unwrap().pop()).await.unwrap();
     consumer
@@ -50,6 +50,26 @@ async fn a_consumer_starts_while_most_name_servers_are_frozen_or_refuse() {
     let options = Options { timeout: Duration::from_secs(3), ..Options::default() };
     let mq = Client::connect(&format!("{frozen};{frozen};{live};{broken}"), options).await.unwrap();
     mq.consumer("g").subscribe("t", "*").start().await.expect("one server is enough");
+}
+
+/// Broker `b` is dead, and a proxy in front of it closes each connection.
+#[tokio::test]
+async fn a_member_pauses_after_each_failure_although_its_connection_has_ended() {
+    let (tell, mut codes) = tokio::sync::mpsc::unbounded_channel();
+    let (proxy, _port) = answer_with(move |connection, asked| {
+        connection.close();
+        tell.send(asked.code).ok();
+        Reply::Nothing
+    })
+    .await;
+    let members = answer(response::SUCCESS, 0).with_body(r#"{"consumerIdList":["c"]}"#);
+    let (live, _port) = answer_with(move |_, _| Reply::Now(members.clone())).await;
+    let (mq, began) = (client_of(&[("a", &live), ("b", &proxy)]), Instant::now());
+    let _consumer = mq.consumer("g").subscribe("t", "*").client_id("c").start().await.unwrap();
+    for _ in 0..4 {
+        while timeout(PATIENCE, codes.recv()).await.unwrap() != Some(request::HEART_BEAT) {}
+    }
+    assert!(began.elapsed() >= Duration::from_secs(1));
 }
 
 #[tokio::test]
@@ -171,7 +191,7 @@ async fn an_ordered_consumer_keeps_its_lock_while_it_waits_at_a_damaged_record()
         Reply::Now(answer(response::SUCCESS, 0).with_body(body))
     })
     .await;
-    let consumer = client_at(&address).consumer("g").subscribe("t", "*").client_id("c");
+    let consumer = client_of(&[("a", &address)]).consumer("g").subscribe("t", "*").client_id("c");
     let _consumer = consumer.ordered().commit_interval(PATIENCE).start().await.unwrap();
     // With a new lock it would ask for the offsets again, and forget how long it has to pause.
     let begin = [request::QUERY_CONSUMER_OFFSET, request::GET_MAX_OFFSET];

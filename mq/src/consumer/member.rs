@@ -319,8 +319,11 @@ impl Handler for Notices {
         }
     }
 
-    fn closed(&self, _connection: &Connection, _reason: &CloseReason) {
+    fn closed(&self, connection: &Connection, _reason: &CloseReason) {
         self.connections.lock().retain(|_, connection| !connection.is_closed());
-        self.changed.notify_one();
+        // A proxy in front of a dead broker closes each new connection. That must not end the pause after a failure.
+        if connection.received_bytes() > 0 {
+            self.changed.notify_one();
+        }
     }
 }

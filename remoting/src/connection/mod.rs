@@ -291,7 +291,8 @@ impl Connection {
         self.0.received_bytes.store(received_bytes, Ordering::Relaxed);
     }
 
-    pub(crate) fn received_bytes(&self) -> u64 {
+    /// How many bytes the peer has sent.
+    pub fn received_bytes(&self) -> u64 {
         self.0.received_bytes.load(Ordering::Relaxed)
     }
 }
