@@ -1,7 +1,7 @@
 //! How far each group has come in each queue, persisted in RocketMQ's `consumerOffset.json`.
 //!
-//! The file is replaced whole: at once for those who wait for it, one write for all of them, and
-//! else every [`FLUSH_EVERY`]. Source: RocketMQ `ConsumerOffsetManager`.
+//! The file is replaced whole: one write for all who wait for it, and
+//! otherwise every [`FLUSH_EVERY`]. Source: RocketMQ `ConsumerOffsetManager`.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use signpost_remoting::body::json;
 use signpost_remoting::response;
 use tokio::sync::{Notify, oneshot};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::refused::Refused;
@@ -24,8 +24,12 @@ use crate::table_file::{self, TableVersion};
 
 /// Offsets that nobody waits for are on disk after at most this. RocketMQ: 5 s.
 const FLUSH_EVERY: Duration = Duration::from_secs(5);
+/// The pause after a write, for each offset in the file: 100 ms for a full table. Without it, a few hundred consumers would
+/// keep the broker writing a large file all the time.
+const PAUSE_PER_OFFSET: Duration = Duration::from_nanos(500);
 /// The maximum number of offsets; beyond it none is taken for a further queue.
 const OFFSETS_MAX: usize = 200_000;
+const FREE_OFFSETS: &str = "`mqadmin deleteSubGroup -r true` removes those of an unused group";
 /// Stands between topic and group in the file's keys; names cannot contain it.
 const SEPARATOR: char = '@';
 
@@ -61,7 +65,9 @@ impl OffsetsState {
             self.count += 1;
             self.dirty = true;
         } else {
-            let text = format!("the offset is not taken: there are {OFFSETS_MAX}, the limit");
+            let text = format!(
+                "the offset is not taken: there are {OFFSETS_MAX}, the limit; {FREE_OFFSETS}"
+            );
             return Err(Refused::system(text));
         }
         Ok(())
@@ -208,6 +214,10 @@ impl Offsets {
             if let Err(error) = tokio::task::spawn_blocking(move || offsets.write()).await {
                 tracing::error!(%error, "writing the offsets panicked");
             }
+            let pause = PAUSE_PER_OFFSET * self.state.lock().count as u32;
+            if pause >= Duration::from_millis(1) {
+                stop.run_until_cancelled(sleep(pause)).await;
+            }
         }
     }
 
@@ -321,11 +331,17 @@ mod tests {
         assert_eq!(Offsets::open(inner.join("offsets.json")).unwrap().get("g", "T", 0), Some(5));
     }
 
-    #[test]
-    fn an_offset_beyond_the_limit_leaves_nothing_in_the_table() {
-        let offsets = Offsets::open(tempfile::tempdir().unwrap().path().join("none")).unwrap();
+    #[tokio::test(start_paused = true)]
+    async fn a_full_table_takes_no_further_offset_and_is_written_with_pauses() {
+        let (directory, began) = (tempfile::tempdir().unwrap(), tokio::time::Instant::now());
+        let offsets = Arc::new(Offsets::open(directory.path().join("offsets.json")).unwrap());
         (0..OFFSETS_MAX as i32).for_each(|queue_id| offsets.commit("g", "T", queue_id, 1).unwrap());
         offsets.commit("h", "T", 0, 1).unwrap_err();
         assert_eq!(offsets.of_group("h"), BTreeMap::new());
+        tokio::spawn(offsets.clone().run(CancellationToken::new()));
+        for waited_ms in [0, 100] {
+            offsets.flushed().await.unwrap();
+            assert_eq!(began.elapsed().as_millis(), waited_ms);
+        }
     }
 }
