@@ -12,10 +12,11 @@ use signpost_broker::{Broker, BrokerConfig, FlushMode};
 use signpost_remoting::message::{StoredMessage, properties};
 use signpost_remoting::pull::PullResponse;
 use signpost_remoting::send::SendHeader;
-use signpost_remoting::{Client, ClientOptions, response};
+use signpost_remoting::{Client, response};
 use signpost_testkit::requests::{self, send_header};
 
 use crate::Result;
+use crate::support::calls;
 
 pub(crate) const TOPIC: &str = "Bench";
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -73,7 +74,7 @@ impl Peer {
     }
 
     pub(crate) fn at(address: SocketAddr) -> Self {
-        Self { client: Client::new(ClientOptions::default()), address: address.to_string() }
+        Self { client: calls::client(), address: address.to_string() }
     }
 
     pub(crate) async fn send(&self, number: u64, queue_id: i32, body: &Bytes) -> Result<()> {
@@ -81,10 +82,7 @@ impl Peer {
         let header = SendHeader { properties, ..send_header(TOPIC, queue_id) };
         let asked = requests::send(&header, body.clone());
         let answer = self.client.invoke(&self.address, asked, TIMEOUT).await?;
-        match answer.code {
-            response::SUCCESS => Ok(()),
-            code => Err(format!("a send was answered {code}: {:?}", answer.remark).into()),
-        }
+        Ok(calls::success(answer).map(drop)?)
     }
 
     /// Pulls from the first queue, and waits for messages if there are none. Returns their bytes, and where
