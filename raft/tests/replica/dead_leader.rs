@@ -12,7 +12,7 @@ use signpost_raft::machine::NodeId;
 use signpost_raft::rounds::ReadError;
 use signpost_raft::status::Role;
 use signpost_testkit::certificates::TestAuthority;
-use signpost_testkit::wait::{throughout, until};
+use signpost_testkit::wait::{throughout, until, until_seen};
 use signpost_tls::{PortSecurity, replica_name};
 use tokio::time::Instant;
 
@@ -130,11 +130,9 @@ async fn a_follower_that_cannot_connect_to_the_leader_says_so_to_its_readers() {
     let lead = leader(&nodes).await.id();
     let follower = nodes.iter().find(|node| node.id() != lead).expect("a follower");
     cluster.networks[&follower.id()].set(&cluster.common.peers[&lead], Trouble::Refused);
-    until("a read fails with the cause", || async {
-        let read = follower.replica.read_index(soon(), None).await;
-        if read == Err(ReadError::LeaderUnreachable(lead)) { Ok(()) } else { Err(read) }
-    })
-    .await;
+    let unreachable = ReadError::LeaderUnreachable(lead);
+    let read = || async { follower.replica.read_index(soon(), None).await.err().ok_or("no error") };
+    until_seen("a read fails with the cause", read, |error| *error == unreachable).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -144,12 +142,11 @@ async fn a_follower_that_gets_no_entries_tells_its_readers_that_it_is_behind() {
     cluster.networks[&lead.id()].set(&cluster.common.peers[&nodes[0].id()], Trouble::Held);
     let min_index = propose([&lead], "missed").await;
     let behind = ReadError::Behind { applied: min_index - 1, min_index };
-    until("a read fails with the cause", || async {
+    let read = || async {
         let deadline = Instant::now() + PATIENT_ELECTION_MIN / 10;
-        let read = nodes[0].replica.read_index(deadline, None).await;
-        if read == Err(behind) { Ok(()) } else { Err(read) }
-    })
-    .await;
+        nodes[0].replica.read_index(deadline, None).await.err().ok_or("no error")
+    };
+    until_seen("a read fails with the cause", read, |error| *error == behind).await;
 }
 
 /// One of five is down, so the three others need the vote of the follower that still hears the leader.
