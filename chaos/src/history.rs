@@ -63,7 +63,6 @@ pub struct Read {
 
 impl Read {
     /// A linearizable read that does not wait.
-    #[must_use]
     pub fn linearizable(what: ReadTarget) -> Read {
         Read { what, linearizable: true, min_index: None, after: None }
     }
@@ -183,19 +182,16 @@ fn as_text<S: Serializer>(body: &[u8], to: S) -> Result<S::Ok, S::Error> {
 
 impl Operation {
     /// What it was answered, if it was done.
-    #[must_use]
     pub fn answer(&self) -> Option<&Answer> {
         if let Outcome::Answered(answer) = &self.outcome { Some(answer) } else { None }
     }
 
     /// The write that it is.
-    #[must_use]
     pub fn write(&self) -> Option<&RouteCommand> {
         if let Call::Write(command) = &self.call { Some(command) } else { None }
     }
 
     /// The read that it is.
-    #[must_use]
     pub fn read(&self) -> Option<&Read> {
         if let Call::Read(read) = &self.call { Some(read) } else { None }
     }
@@ -220,19 +216,16 @@ impl Operation {
     }
 
     /// Whether it sends a message to a broker.
-    #[must_use]
     pub fn is_send(&self) -> bool {
         matches!(self.call, Call::Send(_))
     }
 
     /// Whether its client may not do what it tries.
-    #[must_use]
     pub fn is_by_intruder(&self) -> bool {
         (FIRST_INTRUDER..FIRST_OF_STORMS).contains(&self.client)
     }
 
     /// Whether it was refused because its client may not do this.
-    #[must_use]
     pub fn is_denied(&self) -> bool {
         match &self.outcome {
             Outcome::Answered(_) => false,
@@ -243,7 +236,6 @@ impl Operation {
     }
 
     /// In one line, for a person.
-    #[must_use]
     pub fn line(&self) -> String {
         let outcome = match &self.outcome {
             Outcome::Answered(answer) => {

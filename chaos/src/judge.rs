@@ -62,7 +62,6 @@ impl Judgement {
 }
 
 /// Judges a run.
-#[must_use]
 pub fn judge(run: &Run) -> Judgement {
     let Evidence { operations, lifetimes, .. } = &run.evidence;
     let checked = checks::all(&run.evidence, run.scenario.replicas);

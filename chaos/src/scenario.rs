@@ -211,7 +211,6 @@ impl Scenario {
     }
 
     /// How long faults are injected.
-    #[must_use]
     pub fn duration(&self) -> Duration {
         Duration::from_secs(self.duration_s)
     }

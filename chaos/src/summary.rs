@@ -35,7 +35,6 @@ pub struct Summary {
 
 impl Summary {
     /// Of these runs, which must have covered this much in all.
-    #[must_use]
     pub fn new(runs: Vec<FinishedRun>, required: &[Required]) -> Summary {
         let judgements = || runs.iter().map(|run| &run.judgement);
         let mut coverage = Counters::total(judgements().map(|one| &one.coverage));
@@ -58,7 +57,6 @@ impl Summary {
     }
 
     /// For a person, on a terminal.
-    #[must_use]
     pub fn text(&self) -> String {
         let mut text = format!(
             "{:<15} {:>6} {:<9} {:>6} {:>7} {:>10} {:>8} {:>7}\n",
@@ -106,7 +104,6 @@ pub(crate) fn figures(judgement: &Judgement) -> [String; 5] {
 }
 
 /// What became of a claim, in one line.
-#[must_use]
 pub fn line(claim: &Claim) -> String {
     let mut counts = claim.judged.iter().map(|(check, count)| format!("{check} {count}"));
     let judged = match &claim.not_made {
@@ -120,7 +117,6 @@ pub fn line(claim: &Claim) -> String {
 }
 
 /// This percentage of failovers took at most this long; None when there are none.
-#[must_use]
 pub fn quantile(failovers: &[Failover], percent: usize) -> Option<Duration> {
     at_most(failovers.iter().map(|one| one.took).collect(), percent)
 }
@@ -141,7 +137,6 @@ pub(crate) fn by_time<const STEPS: usize>(failovers: &[Failover], step_ms: u128)
 }
 
 /// How long killed stock brokers stayed in the routes, in one line; nothing if there were none.
-#[must_use]
 pub fn removal_times(took: &[Duration]) -> String {
     if took.is_empty() {
         return String::new();

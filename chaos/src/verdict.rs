@@ -23,7 +23,6 @@ pub enum Verdict {
 
 impl Verdict {
     /// What it means.
-    #[must_use]
     pub fn meaning(self) -> &'static str {
         match self {
             Verdict::Pass => "every check held",
@@ -58,7 +57,6 @@ impl Counters {
     }
 
     /// How often this has happened.
-    #[must_use]
     pub fn get(&self, name: &str) -> u64 {
         self.0.get(name).copied().unwrap_or(0)
     }
@@ -75,7 +73,6 @@ impl Counters {
     }
 
     /// What has not happened as often as required.
-    #[must_use]
     pub fn shortfalls(&self, required: &[Required]) -> Vec<Shortfall> {
         let counts = required.iter().map(|&(name, least)| (name.to_owned(), self.get(name), least));
         let all = counts.map(|(name, counted, least)| Shortfall { name, counted, least });

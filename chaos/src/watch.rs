@@ -96,7 +96,6 @@ impl Watch {
     }
 
     /// Term and number of the leader, by its own latest status.
-    #[must_use]
     pub fn leader(&self) -> Option<(Term, NodeId)> {
         leader_of(&self.statuses())
     }

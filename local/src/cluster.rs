@@ -65,7 +65,6 @@ impl LocalCluster {
     }
 
     /// How a replica is started.
-    #[must_use]
     pub fn plan(&self, id: u64) -> Option<ReplicaPlan> {
         self.replicas.lock().get(&id).cloned()
     }
@@ -77,25 +76,21 @@ impl LocalCluster {
     }
 
     /// All replicas, running or not.
-    #[must_use]
     pub fn ids(&self) -> Vec<u64> {
         self.replicas.lock().keys().copied().collect()
     }
 
     /// The data directory of a process.
-    #[must_use]
     pub fn data_dir(&self, process: impl Into<ProcessName>) -> PathBuf {
         self.dir.join(process.into().0)
     }
 
     /// The file with all logs of a process.
-    #[must_use]
     pub fn log_path(&self, process: impl Into<ProcessName>) -> PathBuf {
         self.dir.join("logs").join(format!("{}.log", process.into().0))
     }
 
     /// All replicas, as `--namesrv` takes them.
-    #[must_use]
     pub fn namesrv(&self) -> String {
         let replicas = self.replicas.lock();
         let urls = replicas.values().map(|replica| format!("http://{}", replica.http));
@@ -121,7 +116,6 @@ impl LocalCluster {
     }
 
     /// The arguments with which a replica is started by this plan: `namesrv`, and its options.
-    #[must_use]
     pub fn replica_args(&self, id: u64, replica: &ReplicaPlan) -> Vec<String> {
         let is_named = |other: u64, plan: &ReplicaPlan| match plan.membership {
             Membership::Bootstrapping => true,
@@ -212,19 +206,16 @@ impl LocalCluster {
     }
 
     /// The process id, if the process was started and neither killed nor stopped since.
-    #[must_use]
     pub fn pid(&self, process: impl Into<ProcessName>) -> Option<u32> {
         self.process(process, |process| process.pid())
     }
 
     /// How a process ended by itself, if it has.
-    #[must_use]
     pub fn exit_status(&self, process: impl Into<ProcessName>) -> Option<ExitStatus> {
         self.process(process, Process::exit_status).flatten()
     }
 
     /// Whether a process was started, and neither killed, stopped nor paused since.
-    #[must_use]
     pub fn is_up(&self, process: impl Into<ProcessName>) -> bool {
         self.process(process, |process| !process.is_paused).unwrap_or(false)
     }
@@ -329,7 +320,6 @@ impl LocalCluster {
 }
 
 /// Term and number of the leader: of the replicas that say that they lead, the one with the highest term.
-#[must_use]
 pub fn leader_of(statuses: &BTreeMap<u64, Option<ClusterStatus>>) -> Option<(u64, u64)> {
     let leading = statuses.values().flatten().filter(|status| status.role == "leader");
     leading.map(|status| (status.term, status.node_id)).max()

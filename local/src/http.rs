@@ -42,13 +42,11 @@ pub struct Request {
 
 impl Request {
     /// A `GET` of this path.
-    #[must_use]
     pub fn get(path: impl Into<String>) -> Request {
         Request { path: path.into(), ..Request::default() }
     }
 
     /// A request with this method and body.
-    #[must_use]
     pub fn new(method: Method, path: impl Into<String>, body: Option<Value>) -> Request {
         Request { method, path: path.into(), body, token: None }
     }
@@ -90,31 +88,26 @@ pub struct Answer {
 
 impl Answer {
     /// A header that is text.
-    #[must_use]
     pub fn header(&self, name: &str) -> Option<&str> {
         self.headers.get(name)?.to_str().ok()
     }
 
     /// A header that is a whole number.
-    #[must_use]
     pub fn number(&self, name: &str) -> Option<u64> {
         self.header(name)?.parse().ok()
     }
 
     /// The log index at which the answer was read.
-    #[must_use]
     pub fn index(&self) -> Option<u64> {
         self.number(headers::INDEX)
     }
 
     /// The log index at which what was read changed last.
-    #[must_use]
     pub fn modified(&self) -> Option<u64> {
         self.number(headers::MODIFIED)
     }
 
     /// The value of a metric without labels, in an answer to `GET /metrics`.
-    #[must_use]
     pub fn metric<T: FromStr>(&self, name: &str) -> Option<T> {
         let text = self.text();
         let mut lines = text.lines();
@@ -122,13 +115,11 @@ impl Answer {
     }
 
     /// The body as text.
-    #[must_use]
     pub fn text(&self) -> String {
         String::from_utf8_lossy(&self.body).into_owned()
     }
 
     /// The body as JSON; `null` if it is none.
-    #[must_use]
     pub fn json(&self) -> Value {
         serde_json::from_slice(&self.body).unwrap_or_default()
     }
@@ -189,7 +180,6 @@ pub struct ReplicaDialer {
 
 impl ReplicaDialer {
     /// A caller that asks one replica at a time.
-    #[must_use]
     pub fn caller(&self) -> Caller {
         Caller { dialer: self.clone(), open: BTreeMap::new() }
     }

@@ -32,7 +32,6 @@ pub struct Error(String);
 
 impl Error {
     /// `what` says what went wrong and, where that is known, what to do.
-    #[must_use]
     pub fn new(what: impl std::fmt::Display) -> Error {
         Error(what.to_string())
     }

@@ -50,7 +50,6 @@ fn full_pipe() -> io::Result<(OwnedFd, Option<PipeReader>)> {
 }
 
 /// The last lines of a file, or why it cannot be read.
-#[must_use]
 pub fn tail(path: &Path) -> String {
     read_tail(path).unwrap_or_else(|error| format!("{}: {error}", path.display()))
 }

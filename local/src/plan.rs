@@ -16,7 +16,6 @@ pub fn options<const N: usize>(options: [(&str, impl Into<String>); N]) -> Comma
 }
 
 /// The options with which a broker works on a disk that is full of other things.
-#[must_use]
 pub fn on_any_disk() -> CommandOptions {
     options([("disk-clean-above", "1"), ("disk-refuse-above", "1")])
 }
@@ -58,7 +57,6 @@ pub struct ReplicaPlan {
 
 impl ReplicaPlan {
     /// A bootstrapping replica that listens on these addresses.
-    #[must_use]
     pub fn new(http: SocketAddr, remoting: SocketAddr, peer: SocketAddr) -> ReplicaPlan {
         ReplicaPlan {
             http,
@@ -91,7 +89,6 @@ impl From<u64> for ProcessName {
 }
 
 /// The name of a replica's process, data directory and log.
-#[must_use]
 pub fn replica_name(id: u64) -> String {
     format!("namesrv-{id}")
 }

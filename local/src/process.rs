@@ -95,19 +95,16 @@ impl Process {
     }
 
     /// The name that it was started under.
-    #[must_use]
     pub fn name(&self) -> &str {
         &self.name
     }
 
     /// Its process id. After its end another process may have that id.
-    #[must_use]
     pub fn pid(&self) -> u32 {
         self.pid
     }
 
     /// The line that starts the same process by hand.
-    #[must_use]
     pub fn command_line(&self) -> &str {
         &self.command_line
     }
@@ -141,7 +138,6 @@ impl Process {
     }
 
     /// Whether none of its threads runs.
-    #[must_use]
     pub fn is_stopped(&self) -> bool {
         let Ok(tasks) = fs::read_dir(format!("/proc/{}/task", self.pid)) else { return true };
         let mut states = tasks.filter_map(|task| {
@@ -221,13 +217,11 @@ impl Process {
     }
 
     /// The log of this process and of those that wrote to the same file before it.
-    #[must_use]
     pub fn log(&self) -> String {
         String::from_utf8_lossy(&fs::read(&self.log).unwrap_or_default()).into_owned()
     }
 
     /// The last lines of that log.
-    #[must_use]
     pub fn log_tail(&self) -> String {
         tail(&self.log)
     }
@@ -258,7 +252,6 @@ impl Drop for Process {
 }
 
 /// Describes how a process ended.
-#[must_use]
 pub fn describe_exit(status: ExitStatus) -> String {
     match (status.signal(), status.code()) {
         (Some(9), _) => "killed by signal 9 (SIGKILL)".to_owned(),

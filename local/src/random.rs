@@ -8,7 +8,6 @@ pub struct Random(pub u64);
 
 impl Random {
     /// One of a seed's streams: how much is drawn from one does not move the others.
-    #[must_use]
     pub fn fork(seed: u64, stream: u64) -> Random {
         let mut random = Random(seed ^ stream.wrapping_mul(0xD605_1CE5_15C9_B2A3));
         random.next();

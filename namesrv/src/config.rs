@@ -223,7 +223,6 @@ fn parse_host_name(text: &str) -> Result<String, &'static str> {
 
 impl NodeConfig {
     /// RocketMQ's defaults for this replica.
-    #[must_use]
     pub fn new(node_id: NodeId, cluster_name: impl Into<String>) -> Self {
         Self {
             node_id,

@@ -60,7 +60,6 @@ pub(crate) fn answer_timeout(election_timeout_min: Duration) -> Duration {
 impl Config {
     /// A replica for tests, without peers. It has the program's default times, and limits that a test does not reach by
     /// accident.
-    #[must_use]
     pub fn for_tests(node_id: NodeId, cluster_name: &str) -> Config {
         Config {
             node_id,

@@ -74,7 +74,6 @@ pub enum Bug {
 /// # Panics
 /// When `SIGNPOST_PLANTED` names an unknown bug, which would otherwise have no effect and go unnoticed.
 #[inline]
-#[must_use]
 pub fn planted(bug: Bug) -> bool {
     CAN_PLANT && CHOSEN.bugs.contains(&bug)
 }

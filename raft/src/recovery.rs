@@ -135,7 +135,6 @@ impl NewCluster {
     }
 
     /// Its uuid.
-    #[must_use]
     pub fn uuid(&self) -> Uuid {
         self.home.cluster
     }

@@ -27,13 +27,11 @@ pub struct RunningReplica {
 
 impl RunningReplica {
     /// The state of this replica.
-    #[must_use]
     pub fn status(&self) -> Status {
         self.core.status.borrow().clone()
     }
 
     /// Subscribes to changes of this replica's state.
-    #[must_use]
     pub fn watch(&self) -> watch::Receiver<Status> {
         self.core.status.subscribe()
     }
@@ -44,19 +42,16 @@ impl RunningReplica {
     }
 
     /// How long an answer of each other member takes, or `None` if the member does not answer.
-    #[must_use]
     pub fn round_trips(&self) -> BTreeMap<NodeId, Option<Duration>> {
         self.core.reachability.round_trips()
     }
 
     /// What the log has done and contains, for metrics.
-    #[must_use]
     pub fn log_counters(&self) -> LogCounters {
         self.core.store.log.counters()
     }
 
     /// The bytes in use on the disk.
-    #[must_use]
     pub fn disk_bytes(&self) -> u64 {
         self.core.store.size_bytes()
     }

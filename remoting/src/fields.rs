@@ -28,7 +28,6 @@ pub enum HeaderError {
 
 impl HeaderError {
     /// The name of the field on the wire.
-    #[must_use]
     pub fn field(&self) -> &'static str {
         match self {
             Self::Missing(name) | Self::Malformed { name, .. } => name,
@@ -172,7 +171,6 @@ macro_rules! headers {
                 }
 
                 /// The fields of a command.
-                #[must_use]
                 pub fn to_ext(&self) -> $crate::ExtFields {
                     let mut ext = $crate::ExtFields::new();
                     $($crate::fields::Field::write(&self.$field, &mut ext, $name);)+

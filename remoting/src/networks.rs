@@ -12,20 +12,17 @@ pub struct Network(IpNet);
 
 impl Network {
     /// The lowest address of the range.
-    #[must_use]
     pub fn first(&self) -> IpAddr {
         self.0.addr()
     }
 
     /// How many leading bits all of its addresses share. The smaller the network, the more there are.
-    #[must_use]
     pub fn prefix(&self) -> u8 {
         self.0.prefix_len()
     }
 
     /// Whether this address is in the range. IPv4 addresses may have the form `::ffff:10.0.0.1`, which sockets that
     /// listen on `[::]` give them.
-    #[must_use]
     pub fn contains(&self, address: IpAddr) -> bool {
         self.0.contains(&address.to_canonical())
     }

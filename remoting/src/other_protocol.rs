@@ -26,7 +26,6 @@ pub enum OtherProtocol {
 impl OtherProtocol {
     /// The protocol whose connections begin with these bytes. As the length of a frame each would be more than
     /// 350 MB, so this is only called for frames that are too large.
-    #[must_use]
     pub fn of(start: [u8; 4]) -> Option<Self> {
         if start.starts_with(&TLS_HANDSHAKE) {
             Some(Self::Tls)

@@ -61,7 +61,6 @@ headers! {
 
 impl PullHeader {
     /// Whether the sysFlag has this bit.
-    #[must_use]
     pub fn has(&self, bit: i32) -> bool {
         self.sys_flag & bit != 0
     }

@@ -36,14 +36,12 @@ pub struct SigningKey {
 
 impl SigningKey {
     /// RocketMQ's `accessKey` and `secretKey`.
-    #[must_use]
     pub fn new(access_key: impl Into<String>, secret: &str) -> Self {
         let secret = hmac::Key::new(hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, secret.as_bytes());
         Self { access_key: access_key.into(), secret }
     }
 
     /// The access key, which is no secret.
-    #[must_use]
     pub fn access_key(&self) -> &str {
         &self.access_key
     }
@@ -86,7 +84,6 @@ impl SigningKey {
 
 /// The access key that a request names. `None`: its sender is anonymous. C++ and Python clients without credentials
 /// name an empty one, with a signature all the same.
-#[must_use]
 pub fn access_key_of(request: &RemotingCommand) -> Option<&str> {
     request.ext.get(ACCESS_KEY).filter(|key| !key.is_empty())
 }

@@ -37,7 +37,6 @@ pub enum PortSecurity {
 
 impl PortSecurity {
     /// The keys with which TLS is spoken. `None` means that the port speaks plain text alone.
-    #[must_use]
     pub fn keys(&self) -> Option<&TlsKeys> {
         match self {
             Self::Plain => None,
@@ -46,7 +45,6 @@ impl PortSecurity {
     }
 
     /// Whether plain text is refused.
-    #[must_use]
     pub fn needs_tls(&self) -> bool {
         matches!(self, Self::TlsOnly(_))
     }
@@ -59,13 +57,11 @@ pub struct TlsPeer(Arc<OnceLock<Vec<String>>>);
 
 impl TlsPeer {
     /// Whether the connection is encrypted.
-    #[must_use]
     pub fn is_encrypted(&self) -> bool {
         self.0.get().is_some()
     }
 
     /// The DNS names in the client's certificate, in lower case. Empty unless the trusted authority has issued it.
-    #[must_use]
     pub fn names(&self) -> &[String] {
         self.0.get().map_or(&[], Vec::as_slice)
     }
@@ -106,7 +102,6 @@ impl<Io: AsyncRead + AsyncWrite + Unpin> AcceptedStream<Io> {
     }
 
     /// What is known about the other end. It may be asked for before anything is read.
-    #[must_use]
     pub fn peer(&self) -> TlsPeer {
         self.peer.clone()
     }

@@ -22,7 +22,6 @@ pub struct TlsClient {
 impl TlsClient {
     /// Shows the certificate in `keys`, if a server asks for one. With [`ServerCheck::Nothing`], a server that lists only
     /// other authorities gets none.
-    #[must_use]
     pub fn new(keys: TlsKeys, check: ServerCheck) -> Self {
         Self { keys, check }
     }

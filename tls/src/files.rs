@@ -23,7 +23,6 @@ pub struct TlsFiles {
 
 impl TlsFiles {
     /// `tls.crt`, `tls.key` and `ca.crt` in a directory, as `signpost certs` and Kubernetes name them.
-    #[must_use]
     pub fn in_dir(dir: &Path) -> Self {
         let file = |name| Some(dir.join(name));
         Self { certificate: file("tls.crt"), key: file("tls.key"), authority: file("ca.crt") }

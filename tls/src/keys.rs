@@ -100,32 +100,27 @@ impl TlsKeys {
     }
 
     /// From when on all certificates are valid, the authority's too. `None` means that there are none.
-    #[must_use]
     pub fn begins(&self) -> Option<SystemTime> {
         self.0.load().validities.iter().map(|valid| valid.start).max()
     }
 
     /// When the first of the certificates ends, the authority's too. `None` means that there are none.
-    #[must_use]
     pub fn ends(&self) -> Option<SystemTime> {
         self.0.load().validities.iter().map(|valid| valid.end).min()
     }
 
     /// Whether there is a certificate to show.
-    #[must_use]
     pub fn can_serve(&self) -> bool {
         self.0.load().server.is_some()
     }
 
     /// Whether an authority is trusted.
-    #[must_use]
     pub fn can_verify(&self) -> bool {
         self.0.load().servers.is_some()
     }
 
     /// Why replicas that trust the same authorities would refuse this certificate, as a server's or as a client's.
     /// The answer does not depend on the clock. Without a certificate or an authority it is `None`.
-    #[must_use]
     pub fn replica_problem(&self) -> Option<String> {
         let loaded = self.loaded();
         let (own, others) = loaded.own.as_ref()?.cert.split_first()?;

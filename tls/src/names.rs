@@ -13,7 +13,6 @@ use x509_cert::ext::pkix::name::GeneralName;
 const REPLICA_DOMAIN: &str = ".replica.signpost";
 
 /// The name that marks a certificate as that of a replica.
-#[must_use]
 pub fn replica_name(id: u64) -> String {
     format!("{id}{REPLICA_DOMAIN}")
 }

@@ -32,7 +32,6 @@ pub struct ReplicaState {
 }
 
 /// Whether all have the same leader, index and tables.
-#[must_use]
 pub fn is_uniform(replicas: &[ReplicaState]) -> bool {
     let state = |replica: &ReplicaState| (replica.leader, replica.applied, replica.digest);
     let Some(first) = replicas.first() else { return false };

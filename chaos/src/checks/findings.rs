@@ -21,7 +21,6 @@ pub struct Violation {
 
 impl Violation {
     /// Found by this checker.
-    #[must_use]
     pub fn new(check: &str, text: impl Into<String>) -> Violation {
         Violation { check: check.to_owned(), text: text.into(), omitted: None }
     }

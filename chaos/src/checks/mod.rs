@@ -62,7 +62,6 @@ pub struct Evidence {
 
 /// Runs every checker that needs nothing but this evidence: `leases::late`, [`stock::late`], `harmless` and
 /// `sends` need more than that. The cluster began with the replicas 1 to `first_replicas`.
-#[must_use]
 pub fn all(evidence: &Evidence, first_replicas: u64) -> CheckResults {
     let Evidence { operations, journals, convergences, lifetimes, clocks_quick_percent } = evidence;
     let mut results = CheckResults::default();

@@ -86,7 +86,6 @@ fn gave_up(operations: &[Operation], key: &BrokerKey, from: &Operation, to: &Ope
 
 /// Claim 8. It counts the ends of processes that a read has followed in time. For each end in steady times, it also
 /// returns how long that broker was still to be seen, at most.
-#[must_use]
 pub fn late(
     operations: &[Operation],
     lifetimes: &[BrokerLifetime],

@@ -193,7 +193,6 @@ pub enum MessageRunKind {
 
 impl MessageRunKind {
     /// The kind that these faults name, if they name one.
-    #[must_use]
     pub fn of(faults: &[String]) -> Option<Self> {
         let is_named = |kind: &Self| faults.contains(&kind.to_string());
         [Self::Consumers, Self::BrokerFailover].into_iter().find(is_named)

@@ -34,7 +34,6 @@ const PROMISES: [(&str, &[&str], &str); 8] = [
 ];
 
 /// Judges a run.
-#[must_use]
 pub fn judge(run: &MessageRun) -> Judgement {
     let (history, logs) = (&run.history, &run.logs);
     let recovery = Judged { violations: run.violations.clone(), judged: run.faults.len() as u64 };

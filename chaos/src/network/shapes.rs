@@ -5,26 +5,22 @@ use signpost_raft::machine::NodeId;
 use super::Link;
 
 /// Both directions between each of `these` and each of `those`.
-#[must_use]
 pub fn between(these: &[NodeId], those: &[NodeId]) -> Vec<Link> {
     let pairs = these.iter().flat_map(|a| those.iter().map(move |b| (*a, *b)));
     pairs.filter(|(a, b)| a != b).flat_map(|(a, b)| [(a, b), (b, a)]).collect()
 }
 
 /// One replica and all others.
-#[must_use]
 pub fn isolated(one: NodeId, all: &[NodeId]) -> Vec<Link> {
     between(&[one], all)
 }
 
 /// What this replica sends to any other one.
-#[must_use]
 pub fn from(one: NodeId, all: &[NodeId]) -> Vec<Link> {
     all.iter().filter(|other| **other != one).map(|other| (one, *other)).collect()
 }
 
 /// What any other one sends to this replica.
-#[must_use]
 pub fn to(one: NodeId, all: &[NodeId]) -> Vec<Link> {
     all.iter().filter(|other| **other != one).map(|other| (*other, one)).collect()
 }

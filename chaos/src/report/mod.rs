@@ -25,7 +25,6 @@ use crate::summary::{Summary, figures, line, millis, quantile};
 use crate::verdict::{Counters, Verdict};
 
 /// The page of one run. `command` is how to run it again.
-#[must_use]
 pub fn page(run: &Run, judgement: &Judgement, command: &str) -> String {
     let mut page = head(judgement.verdict, &run.scenario.name);
     let count = |what| judgement.coverage.get(what);
@@ -62,7 +61,6 @@ pub fn page(run: &Run, judgement: &Judgement, command: &str) -> String {
 }
 
 /// The page of a run that judges messages.
-#[must_use]
 pub fn messages(run: &MessageRun, judgement: &Judgement, command: &str) -> String {
     let mut page = head(judgement.verdict, &run.kind.to_string());
     let (replicas, network) = (run.scenario.replicas, escaped(&run.network));
@@ -79,7 +77,6 @@ pub fn messages(run: &MessageRun, judgement: &Judgement, command: &str) -> Strin
 }
 
 /// The page of many runs, which links to the page of each.
-#[must_use]
 pub fn summary(summary: &Summary, command: &str) -> String {
     let mut page = head(summary.verdict, &format!("{} runs", summary.runs.len()));
     let count = |what: &str| summary.coverage.get(what);

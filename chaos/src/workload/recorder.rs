@@ -36,7 +36,6 @@ struct Recorded {
 
 impl Recorder {
     /// An empty history; the run begins now. It is full with `operations_max` operations.
-    #[must_use]
     pub fn new(operations_max: usize) -> Recorder {
         let (history, lifetimes, faults) = Default::default();
         Recorder { begun: Instant::now(), history, operations_max, lifetimes, faults }
@@ -44,7 +43,6 @@ impl Recorder {
 
     /// The time since the run began. No two calls get the same time: in a simulation, many things happen in one
     /// tick of the clock, and the checkers must know what came first.
-    #[must_use]
     pub fn now(&self) -> Duration {
         let mut history = self.history.lock();
         history.latest = self.begun.elapsed().max(history.latest + Duration::from_nanos(1));
@@ -75,7 +73,6 @@ impl Recorder {
     }
 
     /// How many operations there are.
-    #[must_use]
     pub fn count(&self) -> usize {
         self.history.lock().operations.len()
     }

@@ -34,7 +34,6 @@ pub struct RemotingConnection {
 
 impl RemotingConnection {
     /// A connection that dials and signs as these clients do.
-    #[must_use]
     pub fn new(clients: &ClientSettings, address: String) -> RemotingConnection {
         let (clients, closings) = (clients.clone(), watch::channel(()).1);
         Self { closings, clients, address, open: None, last: 0, sent_at: Instant::now() }

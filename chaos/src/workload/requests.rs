@@ -13,7 +13,6 @@ use signpost_raft::machine::Index;
 use crate::history::{Answer, Call, Outcome, Read, ReadTarget};
 
 /// The request of a call. `None` means that no client can make it over HTTP.
-#[must_use]
 pub fn of(call: &Call) -> Option<Request> {
     match call {
         Call::Write(command) => write(command),
@@ -114,7 +113,6 @@ fn queues(queues: &QueueConfig) -> Value {
 }
 
 /// What became of a call, by its reply.
-#[must_use]
 pub fn outcome(call: &Call, reply: Reply) -> Outcome {
     let reply = match reply {
         Reply::Answered(reply) => reply,

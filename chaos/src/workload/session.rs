@@ -46,7 +46,6 @@ pub struct ClientSession {
 
 impl ClientSession {
     /// A client that has made no call. Its number and the seed determine its choices.
-    #[must_use]
     pub fn new(id: u64, seed: u64, settings: &ClientSettings) -> ClientSession {
         ClientSession {
             id,
@@ -250,7 +249,6 @@ impl ClientSession {
 }
 
 /// A registration as a client's broker sends it.
-#[must_use]
 pub fn registration(
     key: BrokerKey,
     claim: Claim,

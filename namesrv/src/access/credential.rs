@@ -77,7 +77,6 @@ pub enum Proof {
 
 impl Proof {
     /// How it is called where it is listed and revoked. This shows no secret.
-    #[must_use]
     pub fn label(&self) -> String {
         match self {
             Self::SigningKey { access_key, .. } => label::key(access_key),

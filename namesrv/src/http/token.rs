@@ -32,7 +32,6 @@ impl AdminToken {
     }
 
     /// The secret itself, to be passed to a client.
-    #[must_use]
     pub fn secret(&self) -> &str {
         self.0.reveal()
     }

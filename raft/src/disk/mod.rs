@@ -119,7 +119,6 @@ pub(crate) fn read_page(
 }
 
 /// Whether the error may be transient, for example a full disk. An error that reports damaged data is permanent.
-#[must_use]
 pub fn is_transient(error: &io::Error) -> bool {
     use io::ErrorKind::{InvalidData, InvalidInput, Other};
     !matches!(error.kind(), InvalidData | InvalidInput | Other)

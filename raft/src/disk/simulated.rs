@@ -58,14 +58,12 @@ pub struct SimulatedDisk {
 
 impl SimulatedDisk {
     /// An empty disk; whatever it leaves to chance comes from `seed`.
-    #[must_use]
     pub fn new(seed: u64) -> SimulatedDisk {
         SimulatedDisk::from_parts(seed, StoredRows::new(), None)
     }
 
     /// An empty disk that remembers its whole history, so that [`SimulatedDisk::image_at`] can tell
     /// how any crash would have left it. Its memory grows with every write.
-    #[must_use]
     pub fn recording(seed: u64) -> SimulatedDisk {
         let disk = SimulatedDisk::new(seed);
         disk.state.lock().history = Some(Vec::new());
@@ -92,7 +90,6 @@ impl SimulatedDisk {
     }
 
     /// The number of steps (writes, marks and completed syncs) recorded so far.
-    #[must_use]
     pub fn steps(&self) -> usize {
         self.state.lock().history.as_ref().map_or(0, Vec::len)
     }
@@ -151,7 +148,6 @@ impl SimulatedDisk {
     }
 
     /// Whether a put has been blocked.
-    #[must_use]
     pub fn has_blocked(&self) -> bool {
         self.state.lock().has_blocked
     }
@@ -165,7 +161,6 @@ impl SimulatedDisk {
     }
 
     /// The number of writes and syncs that failed because a test asked for it, or because the disk was full.
-    #[must_use]
     pub fn failures(&self) -> u64 {
         self.state.lock().failures
     }
@@ -181,13 +176,11 @@ impl SimulatedDisk {
     }
 
     /// The number of syncs that were asked for so far.
-    #[must_use]
     pub fn syncs(&self) -> u64 {
         self.state.lock().syncs
     }
 
     /// Every row there is, in order.
-    #[must_use]
     pub fn rows(&self) -> Vec<(Table, Vec<u8>, Vec<u8>)> {
         let state = self.state.lock();
         let rows = state.rows.iter();
@@ -195,7 +188,6 @@ impl SimulatedDisk {
     }
 
     /// What no crash can take of a row.
-    #[must_use]
     pub fn durable(&self, table: Table, key: &[u8]) -> Option<Vec<u8>> {
         self.state.lock().durable.get(&(table, key.to_vec())).cloned()
     }

@@ -71,7 +71,6 @@ pub struct Status {
 
 impl Status {
     /// Whether the last committed membership contains this number.
-    #[must_use]
     pub fn includes(&self, id: NodeId) -> bool {
         self.members.iter().any(|member| member.id == id)
     }
@@ -81,7 +80,6 @@ impl Status {
     }
 
     /// A warning for the operator when `--peers` names replicas that are no members.
-    #[must_use]
     pub fn peers_warning(&self) -> Option<String> {
         let non_members = self.non_members.iter().filter(|id| !self.includes(**id));
         let non_members: Vec<String> = non_members.map(NodeId::to_string).collect();

@@ -24,7 +24,6 @@ bodies! {
 from_json!(AssignmentQuery);
 
 /// The answer to 400: these queues, all of which the consumer is to pull.
-#[must_use]
 pub fn pulled(queues: &[QueueRef]) -> Vec<u8> {
     let all: Vec<_> =
         queues.iter().map(|queue| json!({"messageQueue": queue, "mode": "PULL"})).collect();

@@ -73,7 +73,6 @@ macro_rules! to_json {
     ($($body:ty),+ $(,)?) => {$(
         impl $body {
             /// Writes the body in standard JSON.
-            #[must_use]
             pub fn to_json(&self) -> Vec<u8> {
                 $crate::body::json::standard(self)
             }

@@ -49,7 +49,6 @@ to_json!(SubscriptionGroup);
 
 impl SubscriptionGroup {
     /// The settings of a group that nobody has configured.
-    #[must_use]
     pub fn named(name: &str) -> Self {
         Self { group_name: name.to_owned(), ..Self::default() }
     }
@@ -75,7 +74,6 @@ pub struct AllGroups<T> {
 }
 
 /// Writes the answer to 201.
-#[must_use]
 pub fn all_groups(groups: &BTreeMap<String, SubscriptionGroup>, version: DataVersion) -> Vec<u8> {
     json::standard(&AllGroups { data_version: version, subscription_group_table: groups })
 }

@@ -136,34 +136,29 @@ impl Subscription {
     }
 
     /// Whether it filters by tags.
-    #[must_use]
     pub fn is_by_tags(&self) -> bool {
         self.expression_type.is_empty() || self.expression_type.eq_ignore_ascii_case(TAG)
     }
 
     /// The hashes of the tags that the group wants. Empty means all messages. A message without a tag has the hash 0.
     /// Different tags may have the same hash, so the client compares the tags themselves.
-    #[must_use]
     pub fn wanted_hashes(&self) -> &[i32] {
         if self.sub_string == SUBSCRIBE_ALL { &[] } else { &self.code_set }
     }
 }
 
 /// Java's `String.hashCode`, over UTF-16 units.
-#[must_use]
 pub fn hash_code(text: &str) -> i32 {
     hash_code_on(0, text)
 }
 
 /// Continues a [`hash_code`]: `before` is that of the text before this one.
-#[must_use]
 pub fn hash_code_on(before: i32, text: &str) -> i32 {
     text.encode_utf16()
         .fold(before, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)))
 }
 
 /// The subscriptions by topic. If there are several of one topic, the last one counts.
-#[must_use]
 pub fn by_topic(subscriptions: Vec<Subscription>) -> BTreeMap<String, Subscription> {
     subscriptions.into_iter().map(|one| (one.topic.clone(), one)).collect()
 }

@@ -79,7 +79,6 @@ pub struct GroupProgress {
 
 impl GroupProgress {
     /// The answer to 208.
-    #[must_use]
     pub fn to_json(&self) -> Vec<u8> {
         let tps = json::standard(&self.consume_tps);
         object_of([("consumeTps", tps), ("offsetTable", by_queue(&self.queues))])
@@ -87,13 +86,11 @@ impl GroupProgress {
 }
 
 /// The answer to 202: the queues of a topic, and how many messages a second have arrived lately.
-#[must_use]
 pub fn topic_stats_and_rate(queues: &BTreeMap<QueueRef, QueueOffsets>, put_tps: f64) -> Vec<u8> {
     object_of([("offsetTable", by_queue(queues)), ("topicPutTps", json::standard(&put_tps))])
 }
 
 /// The answer to 317: the progress of each group in each of its topics.
-#[must_use]
 pub fn broker_consume_stats(
     broker_addr: &str,
     groups: &BTreeMap<String, Vec<GroupProgress>>,
@@ -116,13 +113,11 @@ pub fn broker_consume_stats(
 }
 
 /// The answer to 222: the offsets from which a group continues.
-#[must_use]
 pub fn reset_offsets(queues: &BTreeMap<QueueRef, i64>) -> Vec<u8> {
     object_of([("offsetTable", by_queue(queues))])
 }
 
 /// The answer to 223: what each member of a group, by its client id, answered to 221.
-#[must_use]
 pub fn members_offsets(members: &BTreeMap<String, Vec<u8>>) -> Vec<u8> {
     let tables = members.iter().filter_map(|(id, body)| Some((&**id, queue_table(body)?)));
     object_of([("consumerTable", object_of(tables)), ("messageQueueTable", b"{}".to_vec())])

@@ -67,7 +67,6 @@ from_json!(DataVersion);
 
 impl DataVersion {
     /// Writes it as a peer of this protocol version does: before 5.x without the state version.
-    #[must_use]
     pub fn to_json(&self, version: i32) -> Vec<u8> {
         if version >= MAPPING_VERSION {
             return json::standard(self);

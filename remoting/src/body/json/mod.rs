@@ -73,13 +73,11 @@ pub(super) fn refused(error: serde_json::Error) -> BodyError {
 }
 
 /// Writes standard JSON.
-#[must_use]
 pub fn standard<T: Serialize + ?Sized>(value: &T) -> Vec<u8> {
     write(value, CompactFormatter)
 }
 
 /// Writes the legacy form, in which integer keys have no quotes.
-#[must_use]
 pub fn legacy<T: Serialize + ?Sized>(value: &T) -> Vec<u8> {
     write(value, UnquotedIntegerKeys::Written)
 }

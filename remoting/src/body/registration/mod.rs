@@ -84,20 +84,17 @@ impl RegisterBody {
     }
 
     /// Writes the JSON that a stock broker of this version sends.
-    #[must_use]
     pub fn encode_json(&self, version: i32) -> Vec<u8> {
         plain::encode(self, version)
     }
 
     /// Writes the compressed form that a stock broker of this version sends.
-    #[must_use]
     pub fn encode_compressed(&self, version: i32) -> Vec<u8> {
         compressed::encode(self, version)
     }
 }
 
 /// The checksum in the header of a registration. It is the same as that of a message (RocketMQ `UtilAll.crc32`).
-#[must_use]
 pub fn crc32(body: &[u8]) -> i32 {
     body_crc(body).cast_signed()
 }
