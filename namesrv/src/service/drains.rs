@@ -11,7 +11,6 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use signpost_raft::blocking::run_blocking;
 use signpost_raft::machine::Index;
-use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::NameService;
@@ -60,8 +59,8 @@ impl NameService {
         force: bool,
         deadline: Instant,
     ) -> Result<Written, ServiceError> {
-        let turn = timeout_at(deadline, Arc::clone(&self.drains.beginning).lock_owned()).await;
-        let turn = turn.map_err(|_| ServiceError::overloaded("changes of drains"))?;
+        let guard = timeout_at(deadline, Arc::clone(&self.drains.beginning).lock_owned()).await;
+        let guard = guard.map_err(|_| ServiceError::overloaded("changes of drains"))?;
         let term = self.rounds.confirm_as_leader(deadline).await?.term;
         self.require_finished_upgrade()?;
         let view = self.published.load();
@@ -74,14 +73,16 @@ impl NameService {
             None => DrainChange::End,
         };
         let command = RouteCommand::ChangeDrain { broker, change };
+        if deadline <= Instant::now() {
+            return Err(Unavailable::NoQuorum.into());
+        }
         // The entry may be applied after its caller has given up, and the next check must see it.
         let (this, caller) = (Arc::clone(self), caller.clone());
-        let (sender, written) = oneshot::channel();
-        self.spawn(async move {
-            let (_turn, deadline) = (turn, deadline + OUTCOME_WITHIN);
-            sender.send(this.proposals.write(&caller, command, Some(term), deadline).await).ok();
+        let writing = tokio::spawn(async move {
+            let (_guard, deadline) = (guard, deadline + OUTCOME_WITHIN);
+            this.proposals.write(&caller, command, Some(term), deadline).await
         });
-        let written = timeout_at(deadline, written).await.ok().and_then(Result::ok);
+        let written = timeout_at(deadline, writing).await.ok().and_then(Result::ok);
         written.unwrap_or_else(|| Err(ServiceError::unknown("the change is not applied yet")))
     }
 
