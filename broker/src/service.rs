@@ -58,7 +58,7 @@ pub(crate) struct Service {
     pub(crate) held: Arc<HeldPulls>,
     pub(crate) schedule: Schedule,
     pub(crate) metrics: Metrics,
-    /// Bounds the bytes of sends that cannot be handed to the store at once.
+    /// Bounds the bytes of messages that cannot be handed to the store at once.
     pub(crate) waiting_bytes: Arc<Semaphore>,
     /// Bounds the reads of the store.
     pub(crate) reads: ConcurrencyLimit,

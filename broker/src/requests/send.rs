@@ -15,6 +15,7 @@ use signpost_remoting::message::{
 };
 use signpost_remoting::send::{SendHeader, SendResponse, UNKNOWN_QUEUE};
 use signpost_remoting::{Connection, RemotingCommand, Reply, perm, request, response};
+use tokio::sync::OwnedSemaphorePermit;
 
 use crate::name_cluster::{RouteAnswer, not_confirmed};
 use crate::names;
@@ -53,17 +54,21 @@ impl Service {
         {
             return Ok(Reply::Later(Box::pin(self.store_send(connection, send, &topic)?)));
         }
-        let bytes: usize = send.messages.iter().map(StoredMessage::encoded_bytes).sum();
-        let bytes = bytes.min(self.config.pending_max).try_into().unwrap_or(u32::MAX);
-        let room = self.waiting_bytes.clone().try_acquire_many_owned(bytes).map_err(|_| {
-            Refused::new(response::SYSTEM_BUSY, "too many messages wait for their topics")
-        })?;
+        let room =
+            self.room_to_wait(send.messages.iter().map(StoredMessage::encoded_bytes).sum())?;
         let storing = self.clone().find_topic_and_store(connection.clone(), send);
         Ok(self.store_in_task(connection, storing.inspect(|_| drop(room))))
     }
 
-    /// Stores messages in a task that goes on if their sender disconnects. It may first have to make the pending changes
-    /// of any topic, and those must not stop halfway.
+    /// Reserves memory for messages that may have to wait for their topic.
+    pub(super) fn room_to_wait(&self, bytes: usize) -> Result<OwnedSemaphorePermit, Refused> {
+        let bytes = bytes.min(self.config.pending_max).try_into().unwrap_or(u32::MAX);
+        let room = self.waiting_bytes.clone().try_acquire_many_owned(bytes);
+        room.or(Err(Refused::new(response::SYSTEM_BUSY, "too many messages wait for their topics")))
+    }
+
+    /// Stores messages in a task that goes on if their sender disconnects. The task may first apply pending changes of
+    /// topics, which must not stop halfway.
     pub(super) fn store_in_task(
         &self,
         connection: Connection,

@@ -43,6 +43,7 @@ impl Service {
         let mut record = record.ok_or_else(|| {
             Refused::system(format!("look message by offset failed, {}", header.offset))
         })?;
+        let _room = self.room_to_wait(record.len())?;
         let mut message = StoredMessage::decode(&mut record)?;
         message.prepared_transaction_offset = 0;
         let retries_max = header.max_reconsume_times.unwrap_or(group.retry_max_times);

@@ -65,7 +65,8 @@ async fn changes_are_finished_though_their_caller_leaves_and_the_broker_stops() 
     let stage = Stage::with_messages("T", 0, &["old"]).await;
     let topic = |name| command(351, &[("topic", name)]);
     let group = |name| command(352, &[("group", name)]);
-    let offset = stage.consumer(&["T"]).await.first("T", 0, 0).await.physical_offset.to_string();
+    let member = stage.member("h", "c", &["T"]).await;
+    let offset = member.first("T", 0, 0).await.physical_offset.to_string();
     let given_back = [("offset", &*offset), ("group", "h"), ("delayLevel", "-1")];
     for (change, question, exists) in [
         (command(36, &given_back), topic("%DLQ%h"), true),
