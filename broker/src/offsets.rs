@@ -29,7 +29,7 @@ const FLUSH_EVERY: Duration = Duration::from_secs(5);
 const PAUSE_PER_OFFSET: Duration = Duration::from_nanos(500);
 /// The maximum number of offsets; beyond it none is taken for a further queue.
 const OFFSETS_MAX: usize = 200_000;
-const FREE_OFFSETS: &str = "`mqadmin deleteSubGroup -r true` removes those of an unused group";
+const FREE_OFFSETS: &str = "`mqadmin deleteSubGroup -r true` removes an unused group's offsets";
 /// Stands between topic and group in the file's keys; names cannot contain it.
 const SEPARATOR: char = '@';
 
@@ -211,22 +211,21 @@ impl Offsets {
             stop.run_until_cancelled(timeout(FLUSH_EVERY, self.awaited.notified())).await;
             is_last = stop.is_cancelled();
             let offsets = self.clone();
-            if let Err(error) = tokio::task::spawn_blocking(move || offsets.write()).await {
-                tracing::error!(%error, "writing the offsets panicked");
-            }
-            let pause = PAUSE_PER_OFFSET * self.state.lock().count as u32;
-            if pause >= Duration::from_millis(1) {
-                stop.run_until_cancelled(sleep(pause)).await;
+            match tokio::task::spawn_blocking(move || offsets.write()).await {
+                Ok(pause) if pause.as_millis() == 0 => {}
+                Ok(pause) => drop(stop.run_until_cancelled(sleep(pause)).await),
+                Err(error) => tracing::error!(%error, "writing the offsets panicked"),
             }
         }
     }
 
-    /// Writes the file if it is outdated. Once [`Self::run`] has begun, nothing else may call this.
-    pub(crate) fn write(&self) {
-        let (text, waiting) = {
+    /// Writes the file if it is outdated, and returns the pause before the next write. Once [`Self::run`] has begun,
+    /// nothing else may call this.
+    pub(crate) fn write(&self) -> Duration {
+        let (count, text, waiting) = {
             let mut state = self.state.lock();
             let text = std::mem::take(&mut state.dirty).then(|| serde_json::to_vec(&state.table));
-            (text, std::mem::take(&mut state.waiting))
+            (if text.is_some() { state.count } else { 0 }, text, std::mem::take(&mut state.waiting))
         };
         let wrote = text.map_or(Ok(()), |text| crate::durable::write_file(&self.path, &text?));
         if let Err(error) = &wrote {
@@ -238,6 +237,7 @@ impl Offsets {
             // A client whose connection has ended does not wait any more.
             let _ = one.send(outcome.clone());
         }
+        PAUSE_PER_OFFSET * count as u32
     }
 
     /// How often offsets were forgotten or reset.
@@ -339,7 +339,7 @@ mod tests {
         offsets.commit("h", "T", 0, 1).unwrap_err();
         assert_eq!(offsets.of_group("h"), BTreeMap::new());
         tokio::spawn(offsets.clone().run(CancellationToken::new()));
-        for waited_ms in [0, 100] {
+        for waited_ms in [0, 100, 100] {
             offsets.flushed().await.unwrap();
             assert_eq!(began.elapsed().as_millis(), waited_ms);
         }
