@@ -27,7 +27,6 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(2);
 ///
 /// With a `launcher` (`ip netns exec NAME`, for instance) that is run instead. It must become the program or
 /// start it.
-#[must_use]
 pub fn signpost(program: &Path, launcher: &[String], args: &[String]) -> Command {
     let words: Vec<&Path> = launcher.iter().map(Path::new).chain([program]).collect();
     let mut command = Command::new(words[0]);

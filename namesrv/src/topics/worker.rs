@@ -25,12 +25,12 @@ use crate::service::NameService;
 
 /// The pause between two looks at the pending changes.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// The same when a broker has registered. Each look reads all rows, so brokers that register together share one.
+/// This shorter pause applies after a registration. Each look reads all rows, so brokers that register together share one.
 const INTERVAL_MIN: Duration = Duration::from_millis(50);
 /// The first and the longest pause before a broker that does not confirm is told again. The pause doubles each time.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
-/// How long one topic at one broker may take.
+/// How long one topic at one broker may take. Once a look has lasted this long, no broker gets a second topic in it.
 const DEADLINE: Duration = Duration::from_secs(5);
 const BROKERS_AT_ONCE: usize = 64;
 
