@@ -51,9 +51,9 @@ pub use kv::{Kv, KvNamespace, PutKv};
 pub use lists::{BrokerEntry, BrokerList, ClusterList, TopicList};
 pub use problem::{Conflict, Problem};
 pub use registration::{
-    ChangeTopic, DataVersion, Heartbeat, MissingBroker, Patch, Patched, PermissionChanged,
-    Presence, PresenceHeld, PutTopic, Registered, Registration, Renewed, TopicChanged, TopicConfig,
-    TopicSettings, WritePermission,
+    ChangeTopic, DataVersion, Heartbeat, LEASE_TTL_MAX, LEASE_TTL_MIN, MissingBroker, Patch,
+    Patched, PermissionChanged, Presence, PresenceHeld, PutTopic, Registered, Registration,
+    Renewed, TopicChanged, TopicConfig, TopicSettings, WritePermission,
 };
 pub use route::{BrokerData, QueueData, Route, Routes};
 pub use todo::{PENDING_TOPICS, TopicPut, TopicTodo, TopicTodos};

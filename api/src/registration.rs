@@ -1,11 +1,17 @@
 //! Registrations, heartbeats and topics: the bodies under `/v1/brokers` and `/v1/topics`.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use smart_default::SmartDefault;
 
 use super::{null_is, null_is_default};
+
+/// The shortest ttl that a registration may ask for. An eighth of it, the pause between read-index rounds, is over 1 ms.
+pub const LEASE_TTL_MIN: Duration = Duration::from_millis(10);
+/// The longest ttl that a registration may ask for.
+pub const LEASE_TTL_MAX: Duration = Duration::from_secs(24 * 3600);
 
 /// RocketMQ's `DataVersion`. The HTTP API stores and shows it, but orders writes by `seq`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Parser, ValueEnum};
+use signpost_client::types::{LEASE_TTL_MAX, LEASE_TTL_MIN};
 use signpost_options::{Switch as _, count, parse_bytes, parse_duration, parse_host_port};
 
 use crate::store::StoreOptions;
@@ -241,8 +242,8 @@ impl BrokerConfig {
             return error("id", format!("{why} (got {})", self.id));
         }
         self.check_replication()?;
-        if self.lease_ttl.is_some_and(|ttl| ttl.as_millis() == 0) {
-            return error("lease-ttl", "must be above 0; leave it out for the default".into());
+        if self.lease_ttl.is_some_and(|ttl| !(LEASE_TTL_MIN..=LEASE_TTL_MAX).contains(&ttl)) {
+            return error("lease-ttl", "must be from 10ms to 24h, or left out".into());
         }
         for (option, name) in [("cluster", &self.cluster), ("name", &self.name)] {
             names::check(name).or_else(|problem| error(option, problem))?;
@@ -315,7 +316,8 @@ pub(crate) mod tests {
             ("--replicate=sync;--ha-advertise=0.0.0.0:1", "ha-advertise"),
             ("--replicate=sync;--slave-reads-behind=1GiB", "slave-reads-behind"),
             ("--id=1", "id"),
-            ("--lease-ttl=0s", "lease-ttl"),
+            ("--lease-ttl=9ms", "lease-ttl"),
+            ("--lease-ttl=25h", "lease-ttl"),
             ("--min-in-sync=2", "min-in-sync"),
             ("--ha-listen=h:1", "ha-listen"),
             ("--slave-reads", "slave-reads"),

@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
+use signpost_api::{LEASE_TTL_MAX, LEASE_TTL_MIN};
 use signpost_options::{Switch as _, count, defaults, parse_bytes, parse_duration};
 use signpost_raft::machine::NodeId;
 use signpost_remoting::Network;
@@ -17,6 +18,9 @@ use crate::errors::{ServiceError, require};
 /// The default of `--election-timeout`. The program declares that option, because Raft needs it too.
 pub const DEFAULT_ELECTION_TIMEOUT: Range<Duration> =
     Duration::from_millis(150)..Duration::from_millis(250);
+
+/// How many registrations may wait for another one of the same or another broker.
+pub(crate) const REGISTRATIONS_WAITING_MAX: usize = 4_096;
 
 /// Settings of one replica's name service.
 #[derive(Debug, Clone, PartialEq)]
@@ -95,13 +99,6 @@ pub struct RemotingConfig {
     #[arg(long = "remoting-in-flight-max", value_name = "N", default_value = "256",
           value_parser = count(1..))]
     pub requests_in_flight: usize,
-    /// Bytes that a registration may have once it is inflated; reading it takes four times those that
-    /// it has, at most.
-    #[arg(skip = 256 * 1024 * 1024_usize)]
-    pub inflated_bytes: usize,
-    /// How long a stop waits for answers that are under way.
-    #[arg(skip = Duration::from_secs(5))]
-    pub drain: Duration,
 }
 
 /// How reads over RocketMQ's protocol are answered: stock clients cannot choose.
@@ -130,18 +127,12 @@ pub struct Timings {
     /// The longest election timeout: a leader may be deposed unnoticed for about that long.
     #[arg(skip = DEFAULT_ELECTION_TIMEOUT.end)]
     pub election_timeout_max: Duration,
-    /// At most this long between two background read-index rounds.
-    #[arg(skip = Duration::from_secs(1))]
-    pub round_interval: Duration,
     /// The deadline of a call that names none.
     #[arg(skip = Duration::from_secs(5))]
     pub call_timeout: Duration,
     /// The latest deadline that a call may name.
     #[arg(skip = Duration::from_secs(60))]
     pub call_timeout_max: Duration,
-    /// The longest wait of a waiting read.
-    #[arg(skip = Duration::from_secs(60))]
-    pub wait_max: Duration,
 }
 
 /// Every bound on what comes from outside.
@@ -166,9 +157,6 @@ pub struct Limits {
     /// Calls from other replicas that are being answered, except vital ones (`Request::is_vital`).
     #[arg(skip = 32_768_usize)]
     pub forwarded_in_flight: usize,
-    /// Registrations that wait for another one of the same or another broker.
-    #[arg(skip = 4_096_usize)]
-    pub registrations_waiting: usize,
     /// Reads that wait for a read-index round or for an index. Heartbeats have a separate limit of the same size.
     #[arg(skip = 65_536_usize)]
     pub reads_waiting: usize,
@@ -178,24 +166,12 @@ pub struct Limits {
     /// Topics of one read.
     #[arg(skip = 1_000_usize)]
     pub topics_per_read: usize,
-    /// Bytes of encoded route answers that are kept.
-    #[arg(skip = 64 * 1024 * 1024_usize)]
-    pub answer_cache_bytes: usize,
     /// Topics of one registration.
     #[arg(skip = signpost_remoting::message::REGISTRATION_TOPICS_MAX)]
     pub topics_per_registration: usize,
     /// Bytes of any other body.
     #[arg(skip = 1024 * 1024_usize)]
     pub body_bytes: usize,
-    /// The shortest ttl that a registration may ask for.
-    #[arg(skip = Duration::from_millis(10))]
-    pub lease_ttl_min: Duration,
-    /// The longest.
-    #[arg(skip = Duration::from_secs(24 * 3600))]
-    pub lease_ttl_max: Duration,
-    /// Removed registrations that wait to be heard of by a slow listener.
-    #[arg(skip = 16_384_usize)]
-    pub removal_events: usize,
 }
 
 /// When so many brokers go missing that it is likelier that this replica is cut off (docs/GUARANTEES.md,
@@ -209,9 +185,6 @@ pub struct BrakeConfig {
     #[arg(long = "brake-hold", value_name = "DURATION", default_value = "10m",
           value_parser = parse_duration)]
     pub hold: Duration,
-    /// At least this many must be missing.
-    #[arg(skip = 5_usize)]
-    pub missing_min: usize,
 }
 
 fn parse_host_name(text: &str) -> Result<String, &'static str> {
@@ -247,23 +220,16 @@ impl NodeConfig {
             ("lease-ttl", timings.lease_ttl),
             ("scan-interval", timings.scan_interval),
             ("election-timeout", timings.election_timeout_max),
-            ("round-interval", timings.round_interval),
             ("call-timeout", timings.call_timeout),
             ("remoting-read-patience", self.remoting.read_patience),
-            ("remoting-write-patience", self.remoting.write_patience),
         ] {
             let expected = format!("at least 1ms, but it is {value:?}");
             require(value >= Duration::from_millis(1), field, expected)?;
         }
         require(
-            (limits.lease_ttl_min..=limits.lease_ttl_max).contains(&timings.lease_ttl),
+            (LEASE_TTL_MIN..=LEASE_TTL_MAX).contains(&timings.lease_ttl),
             "lease-ttl",
-            format!("between {:?} and {:?}", limits.lease_ttl_min, limits.lease_ttl_max),
-        )?;
-        require(
-            limits.lease_ttl_min >= Duration::from_millis(8),
-            "lease-ttl-min",
-            "at least 8ms: a read-index round begins every eighth of a ttl",
+            format!("between {LEASE_TTL_MIN:?} and {LEASE_TTL_MAX:?}"),
         )?;
         require(
             timings.call_timeout <= timings.call_timeout_max,
@@ -277,19 +243,10 @@ impl NodeConfig {
         )?;
         for (field, value) in [
             ("proposals-in-flight", limits.proposals_in_flight),
-            ("forwards-in-flight", limits.forwards_in_flight),
-            ("forwarded-in-flight", limits.forwarded_in_flight),
-            ("registrations-waiting", limits.registrations_waiting),
-            ("reads-waiting", limits.reads_waiting),
-            ("topics-per-read", limits.topics_per_read),
-            ("topics-per-registration", limits.topics_per_registration),
             ("registration-bytes", limits.registration_bytes),
-            ("body-bytes", limits.body_bytes),
             ("connections", limits.connections),
-            ("removal-events", limits.removal_events),
             ("remoting-connections", self.remoting.connections),
             ("remoting-in-flight", self.remoting.requests_in_flight),
-            ("remoting-inflated-bytes", self.remoting.inflated_bytes),
         ] {
             require(value > 0, field, "at least 1")?;
         }

@@ -9,7 +9,7 @@ use crate::access::SecretsKey;
 use crate::alarms::Alarms;
 use crate::background_tasks::BackgroundTasks;
 use crate::concurrency_limit::ConcurrencyLimit;
-use crate::config::NodeConfig;
+use crate::config::{NodeConfig, REGISTRATIONS_WAITING_MAX};
 use crate::controller::Controller;
 use crate::errors::ServiceError;
 use crate::keyed_locks::KeyedLocks;
@@ -20,6 +20,9 @@ use crate::machine::{PublishedTables, RouteMachine};
 use crate::reads::Reads;
 use crate::service::{AccessControl, DrainClocks, NameService, ServiceCounters, call_handler};
 use crate::topics::Topics;
+
+/// How many removals of registrations are kept for a slow listener.
+const REMOVAL_EVENTS_MAX: usize = 16_384;
 
 /// A name service that waits for its log. [`Assembly::new`] makes the machine that the log is opened with, and
 /// [`Assembly::start_on`] takes the opened log.
@@ -86,11 +89,11 @@ impl Assembly {
             rounds,
             published,
             lessor,
-            registering: KeyedLocks::new(limits.registrations_waiting, "registrations"),
+            registering: KeyedLocks::new(REGISTRATIONS_WAITING_MAX, "registrations"),
             proposals,
             alarms,
             access,
-            registrations: broadcast::Sender::new(limits.removal_events),
+            registrations: broadcast::Sender::new(REMOVAL_EVENTS_MAX),
             outgoing_limit: ConcurrencyLimit::new(limits.forwards_in_flight, "forwarded calls"),
             outgoing_vital_limit: ConcurrencyLimit::new(
                 limits.forwards_in_flight,

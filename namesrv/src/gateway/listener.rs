@@ -24,6 +24,9 @@ use crate::service::NameService;
 /// Connections that wait in the kernel until they are accepted (RocketMQ's `serverSocketBacklog`).
 const BACKLOG: u32 = 1024;
 
+/// How long a stop waits for answers that are under way.
+const DRAIN: Duration = Duration::from_secs(5);
+
 /// If all connections are in use, those on which no request has arrived for this long are closed for new ones.
 /// Hardly any answer takes longer.
 const SILENCE_MIN: Duration = Duration::from_secs(2);
@@ -119,6 +122,6 @@ fn limits_of(config: &NodeConfig) -> ServerLimits {
         max_connections: config.remoting.connections,
         max_connections_option: "--remoting-connections-max",
         silence: Some(SILENCE_MIN),
-        drain: config.remoting.drain,
+        drain: DRAIN,
     }
 }

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use signpost_api as types;
+use signpost_api::{LEASE_TTL_MAX, LEASE_TTL_MIN};
 use signpost_raft::blocking::poll_blocking_if;
 
 use super::names::{self, Checked, EXACT_MAX, require};
@@ -146,7 +147,7 @@ fn register_of(
     }
     let lease_ttl_ms = body.lease_ttl_ms.unwrap_or(milliseconds(config.timings.lease_ttl));
     if body.lease_ttl_ms.is_some() {
-        let (min, max) = (milliseconds(limits.lease_ttl_min), milliseconds(limits.lease_ttl_max));
+        let (min, max) = (milliseconds(LEASE_TTL_MIN), milliseconds(LEASE_TTL_MAX));
         names::within("leaseTtlMs", lease_ttl_ms, min, max)?;
     }
     Ok(Register {

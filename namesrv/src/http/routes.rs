@@ -13,10 +13,12 @@ use super::names::{Checked, Query, require};
 use super::problem::{HttpError, HttpResult};
 use super::request::{ApiRequest, read_options};
 use super::{ApiState, names};
-use crate::answers::milliseconds;
 use crate::errors::{Missing, ServiceError};
 use crate::reads::{RouteAnswers, WaitForChange};
 use crate::routes::command::Topic;
+
+/// The longest wait of a waiting read.
+const WAIT_MAX_MS: u64 = 60_000;
 
 /// `GET /v1/routes/{topic}`: one route. With `index` and `wait` it is answered when it has changed.
 pub(super) async fn one(request: ApiRequest<String>) -> HttpResult {
@@ -76,8 +78,7 @@ impl ApiState {
     /// When a call with the parameter `wait=30s` stops waiting. Without that parameter it does not wait.
     pub(super) fn wait_until(&self, wait: Option<&str>, deadline: &Deadline) -> Checked<Instant> {
         let Some(wait) = wait else { return Ok(deadline.begun) };
-        let wait_ms =
-            names::duration_ms("wait", wait, milliseconds(self.service.config.timings.wait_max))?;
+        let wait_ms = names::duration_ms("wait", wait, WAIT_MAX_MS)?;
         let wait = Duration::from_millis(wait_ms);
         Ok(deadline.begun + deadline.asked.unwrap_or(wait).min(wait))
     }

@@ -11,6 +11,9 @@ use super::leases::{EndedLease, Leases};
 use crate::config::BrakeConfig;
 use crate::routes::command::BrokerKey;
 
+/// The brake holds only if at least this many brokers are missing.
+const MISSING_MIN: usize = 5;
+
 /// A broker that was removed lately.
 #[derive(Debug)]
 struct RecentRemoval {
@@ -126,7 +129,7 @@ impl Brake {
     pub(super) fn judge(&mut self, leases: &Leases, now: Instant) -> BrakeVerdict {
         use BrakeState::{Armed, Holding, Released};
         let count = self.count(leases, now);
-        let exceeded = count.missing >= self.config.missing_min
+        let exceeded = count.missing >= MISSING_MIN
             && count.missing as f64 > self.config.share * count.registered as f64;
         let (next, verdict) = match self.state {
             Armed if exceeded => (Holding { since: now }, BrakeVerdict::Engaged(count)),

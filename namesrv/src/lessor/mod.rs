@@ -41,6 +41,9 @@ use crate::routes::changes::Changes;
 use crate::routes::command::BrokerKey;
 use crate::routes::tables::RouteTables;
 
+/// The longest time between two background read-index rounds.
+pub(crate) const ROUND_INTERVAL: Duration = Duration::from_secs(1);
+
 /// Counters for metrics.
 #[derive(Debug, Default)]
 pub(crate) struct LessorCounters {
@@ -285,9 +288,9 @@ impl Lessor {
         self.state.lock().observe(changes, tables, Instant::now());
     }
 
-    /// The time between two rounds of the leader: the configured one, but at most 1 s and 1/8 of the shortest ttl.
+    /// The time between two rounds of the leader: [`ROUND_INTERVAL`], but at most 1/8 of the shortest ttl.
     pub(crate) fn round_interval(&self) -> Duration {
-        self.timings.round_interval.min(Duration::from_secs(1)).min(self.ttl_min() / 8)
+        ROUND_INTERVAL.min(self.ttl_min() / 8)
     }
 
     fn ttl_min(&self) -> Duration {

@@ -39,6 +39,9 @@ use crate::machine::{PublishedTables, View};
 use crate::routes::Changes;
 use crate::routes::command::Topic;
 
+/// How many bytes of encoded route answers are kept.
+const ANSWER_CACHE_BYTES: usize = 64 * 1024 * 1024;
+
 /// How fresh the tables must be for a read. The HTTP API uses the names of these variants.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, strum::EnumString, strum::IntoStaticStr)]
 #[strum(serialize_all = "lowercase")]
@@ -104,7 +107,7 @@ impl Reads {
             rounds,
             index_waits: ConcurrencyLimit::new(limits.reads_waiting, "reads waiting for an index"),
             waiters: Arc::new(Waiters::new(limits.waiters, Handle::current())),
-            cache: RouteCache::new(limits.answer_cache_bytes, config.order_message_enable),
+            cache: RouteCache::new(ANSWER_CACHE_BYTES, config.order_message_enable),
             call_timeout: config.timings.call_timeout,
             with_order_conf: config.order_message_enable,
             stop,

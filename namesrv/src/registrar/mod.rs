@@ -5,6 +5,7 @@
 use std::borrow::Cow;
 use std::time::Duration;
 
+use signpost_api::{LEASE_TTL_MAX, LEASE_TTL_MIN};
 use signpost_raft::machine::Index;
 use tokio::time::Instant;
 
@@ -161,13 +162,11 @@ impl NameService {
     /// Checks the ttl and the number of topics against the leader's limits, and that no base is set. The endpoints have
     /// checked everything else.
     fn check_registration(&self, register: &Register) -> Result<(), ServiceError> {
-        let limits = &self.config.limits;
         let ttl = Duration::from_millis(register.lease_ttl_ms);
-        let (min, max) = (limits.lease_ttl_min, limits.lease_ttl_max);
-        let fits = (min..=max).contains(&ttl);
-        let (min, max) = (min.as_millis(), max.as_millis());
+        let fits = (LEASE_TTL_MIN..=LEASE_TTL_MAX).contains(&ttl);
+        let (min, max) = (LEASE_TTL_MIN.as_millis(), LEASE_TTL_MAX.as_millis());
         require(fits, "leaseTtlMs", format_args!("between {min} and {max} ms"))?;
-        let max = limits.topics_per_registration;
+        let max = self.config.limits.topics_per_registration;
         require(register.topics.len() <= max, "topics", format_args!("at most {max} topics"))?;
         require(register.base.is_none(), "base", "no value: only the leader sets it")
     }

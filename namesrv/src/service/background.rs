@@ -7,6 +7,7 @@ use signpost_raft::machine::{NodeId, Term};
 use tokio::time::{Instant, timeout_at};
 
 use super::NameService;
+use crate::lessor::ROUND_INTERVAL;
 use crate::log::{Role, Status};
 use crate::machine::ChangeSink;
 use crate::routes::command::ExpiryCause;
@@ -59,7 +60,7 @@ impl NameService {
             let before = leadership(&status.borrow_and_update());
             let interval = match before.1 {
                 Role::Leader => self.lessor.round_interval(),
-                _ => self.config.timings.round_interval,
+                _ => ROUND_INTERVAL,
             };
             if before.2.is_some() {
                 let patience = interval.max(self.config.timings.election_timeout_max);

@@ -33,19 +33,20 @@ use signpost_remoting::namesrv::{
     BrokerIdentityHeader, RegisterBrokerHeader, RegisterBrokerResponseHeader,
 };
 use signpost_remoting::{Connection, RemotingCommand, Reply, response};
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout_at};
 use xxhash_rust::xxh3::Xxh3;
 
 use self::connections::{BrokerRequests, ConnectionRequests, QueueTicket, RegistrationHash};
-use self::parsing::{ParsePermit, RegistrationDecoder, register_of};
+use self::parsing::{INFLATED_BYTES_MAX, ParsePermit, RegistrationDecoder, register_of};
 pub(super) use self::parsing::{check_address, key_of};
 use self::renewals::QueuedRenewal;
 use super::handlers::Admitted;
 use super::writing::{answer_of, retry};
 use super::{Handled, done, failed, kv};
 use crate::answers::{StockRenewal, StockRenewalAnswer};
+use crate::config::REGISTRATIONS_WAITING_MAX;
 use crate::errors::{ServiceError, Unavailable};
 use crate::routes::ORDER_TOPIC_CONFIG;
 use crate::routes::command::{BrokerKey, Register, Unregister};
@@ -129,8 +130,7 @@ fn unanswered<T: Send + 'static>(task: JoinHandle<T>) -> Reply {
 impl Registrations {
     /// Starts the background tasks, which end with the service.
     pub(super) fn start(service: &Arc<NameService>) -> Arc<Self> {
-        let places = service.config.limits.registrations_waiting.min(Semaphore::MAX_PERMITS);
-        let (renewals, queue) = mpsc::channel(places);
+        let (renewals, queue) = mpsc::channel(REGISTRATIONS_WAITING_MAX);
         service.spawn(renewals::send_all(Arc::clone(service), queue));
         let registrations = Arc::new(Self {
             service: Arc::clone(service),
@@ -241,11 +241,9 @@ impl Registrations {
         let (pending, service) = (Arc::clone(pending), Arc::clone(&self.service));
         let read = move || {
             let PendingRegistration { request, header, key, .. } = &*pending;
-            let config = &service.config;
-            let inflated_bytes_max = config.remoting.inflated_bytes;
             let version = request.version;
-            let body = RegisterBody::decode(header, version, &request.body, inflated_bytes_max)?;
-            Ok(register_of(key.clone(), header, body, config)?)
+            let body = RegisterBody::decode(header, version, &request.body, INFLATED_BYTES_MAX)?;
+            Ok(register_of(key.clone(), header, body, &service.config)?)
         };
         if permit.is_large { self.decoder.on_own_thread(read).await } else { read() }
     }

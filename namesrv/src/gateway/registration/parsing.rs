@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use signpost_api::{LEASE_TTL_MAX, LEASE_TTL_MIN};
 use signpost_remoting::body::{BodyError, RegisterBody, TopicConfig, TopicQueueMappingInfo};
 use signpost_remoting::namesrv::RegisterBrokerHeader;
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -86,10 +87,10 @@ pub(super) fn register_of(
 }
 
 /// The lease that the broker asks for, or the default one, within the limits of this cluster.
-fn lease_ttl_ms(asked_ms: Option<i64>, NodeConfig { timings, limits, .. }: &NodeConfig) -> u64 {
+fn lease_ttl_ms(asked_ms: Option<i64>, config: &NodeConfig) -> u64 {
     let asked = asked_ms.and_then(|asked| u64::try_from(asked).ok()).filter(|asked| *asked > 0);
-    let ttl = asked.map_or(timings.lease_ttl, Duration::from_millis);
-    milliseconds(ttl.clamp(limits.lease_ttl_min, limits.lease_ttl_max))
+    let ttl = asked.map_or(config.timings.lease_ttl, Duration::from_millis);
+    milliseconds(ttl.clamp(LEASE_TTL_MIN, LEASE_TTL_MAX))
 }
 
 fn queues_of(config: &TopicConfig) -> QueueConfig {
@@ -114,6 +115,9 @@ fn mapping_of(info: TopicQueueMappingInfo) -> QueueMapping {
 /// so that a few large ones cannot take all memory.
 const BYTES_PER_PERMIT: usize = 64 * 1024;
 
+/// The largest size of a registration after decompression. Parsing takes at most four times its size.
+pub(super) const INFLATED_BYTES_MAX: usize = 256 * 1024 * 1024;
+
 /// How many of the largest uncompressed registrations may be parsed at once.
 const LARGEST_AT_ONCE: u32 = 4;
 
@@ -133,7 +137,6 @@ pub(super) struct RegistrationDecoder {
     permits_max: u32,
     /// One large registration is parsed at a time, because two would take all cores of a small machine.
     large_decode_permit: Arc<Semaphore>,
-    inflated_bytes_max: usize,
 }
 
 /// Memory for one registration, until this is dropped.
@@ -153,7 +156,6 @@ impl RegistrationDecoder {
             permits: Semaphore::new(permits_max as usize),
             permits_max,
             large_decode_permit: Arc::new(Semaphore::new(1)),
-            inflated_bytes_max: config.remoting.inflated_bytes,
         }
     }
 
@@ -168,8 +170,9 @@ impl RegistrationDecoder {
     ) -> Result<ParsePermit<'_>, BodyError> {
         let bytes = match RegisterBody::bytes_to_read(version, body, SMALL_BYTES) {
             Err(BodyError::TooLarge { .. }) => {
-                let (body, bytes_max) = (body.clone(), self.inflated_bytes_max);
-                let measure = move || RegisterBody::bytes_to_read(version, &body, bytes_max);
+                let body = body.clone();
+                let measure =
+                    move || RegisterBody::bytes_to_read(version, &body, INFLATED_BYTES_MAX);
                 self.on_own_thread(measure).await?
             }
             measured => measured?,
