@@ -8,7 +8,6 @@ use signpost_remoting::broker::{
     QueryMessageResponseHeader, QueueHeader, SearchOffsetHeader, StoreTimeResponseHeader,
     UpdateConsumerOffsetHeader, ViewMessageHeader,
 };
-use signpost_remoting::message::StoredMessage;
 use signpost_remoting::request::GET_MAX_OFFSET;
 use signpost_remoting::{RemotingCommand, response};
 
@@ -16,7 +15,7 @@ use super::pull::joined;
 use crate::clock;
 use crate::refused::{Answer, Refused, done};
 use crate::service::Service;
-use crate::store::read::{Boundary, Limits, QueueBounds};
+use crate::store::read::{Boundary, QueueBounds};
 
 /// The maximum number of messages that one query by key answers.
 const QUERY_MAX: usize = 64;
@@ -47,13 +46,9 @@ impl Service {
         if bounds.min_offset != 0 || bounds.max_offset == 0 {
             return Ok(bounds.min_offset == 0);
         }
-        let limits = Limits { messages: 1, bytes: 1 };
-        let first =
-            self.reader.read(topic, queue_id, 0, limits, &|_| true).map_err(Refused::not_read)?;
-        let Some(mut record) = first.records.into_iter().next() else { return Ok(false) };
-        let position = StoredMessage::decode(&mut record)?.physical_offset;
-        let behind = self.reader.stats().log_end.saturating_sub(position.unsigned_abs());
-        Ok(behind <= YOUNG_BYTES)
+        // If the first message's place is unknown, the group must not skip the whole queue.
+        let first = self.reader.position(topic, queue_id, 0);
+        Ok(first.is_none_or(|at| self.reader.stats().log_end.saturating_sub(at) <= YOUNG_BYTES))
     }
 
     /// UPDATE_CONSUMER_OFFSET (15). Answered once it is on disk; a one-way one is there soon.

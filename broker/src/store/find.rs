@@ -7,7 +7,6 @@ use signpost_remoting::message::{StoredMessage, properties};
 
 use super::queues::Entry;
 use super::read::{Boundary, QueueBounds, Reader};
-use super::records::is_damage;
 use super::{IoContext, StoreError, index};
 use crate::durable::if_found;
 
@@ -15,6 +14,8 @@ use crate::durable::if_found;
 const SEARCH_MESSAGES: usize = 10_000;
 /// One search returns at most this many bytes, so that the answer fits into a frame of 16 MiB.
 const SEARCH_BYTES: usize = 15 << 20;
+/// A search by time looks past at most this many unreadable messages in a row.
+const UNREADABLE_RUN_MAX: usize = 1024;
 
 impl Reader {
     /// The record at a physical offset; none where no message begins, or its topic was deleted.
@@ -27,11 +28,7 @@ impl Reader {
     /// The message at a physical offset, if a queue has it. Bytes inside a message may look like a record, so only an
     /// entry of a queue proves that there is one.
     fn present(&self, physical_offset: u64) -> io::Result<Option<StoredMessage>> {
-        // Its segment may have been removed meanwhile.
-        let found = match if_found(self.0.records.find(physical_offset)) {
-            Err(error) if is_damage(&error) => None,
-            other => other?.flatten(),
-        };
+        let found = self.0.records.find(physical_offset)?;
         let end = |one: &StoredMessage| physical_offset + one.encoded_bytes() as u64;
         let confirmed = found.filter(|one| end(one) <= self.confirm_offset());
         let Some(message) = confirmed else { return Ok(None) };
@@ -100,7 +97,7 @@ impl Reader {
 
     /// The offset of the message of a queue that was stored around a time. Store timestamps come from the wall clock.
     /// Where that was set back, a time may fit several places, and one of them is found: the message there was stored
-    /// at that time or later, and the one before it was not.
+    /// at that time or later, and the one before it was not. An unreadable message counts as stored with the next one.
     pub(crate) fn offset_at(
         &self,
         topic: &str,
@@ -115,16 +112,19 @@ impl Reader {
         let (mut low, mut high) = (min_offset, max_offset);
         while low < high {
             let middle = low + (high - low) / 2;
-            match self.store_time(topic, queue_id, middle)? {
-                Some(stored_ms) if stored_ms >= limit_ms => high = middle,
-                // Or it has been removed meanwhile, because it was older than those after it.
-                _ => low = middle + 1,
-            }
+            let next = (middle..high).take(UNREADABLE_RUN_MAX);
+            let mut times = next.filter_map(|at| self.store_time(topic, queue_id, at).transpose());
+            let is_older = match times.next().transpose()? {
+                Some(stored_ms) => stored_ms < limit_ms,
+                // Retention may have removed them meanwhile.
+                None => middle < self.stored_bounds(topic, queue_id).min_offset,
+            };
+            (low, high) = if is_older { (middle + 1, high) } else { (low, middle) };
         }
         Ok(if is_upper { (low - 1).max(min_offset) } else { low })
     }
 
-    /// When the message at a queue's offset was stored, in ms since 1970; none if it is not there.
+    /// When the message at a queue's offset was stored, in ms since 1970; none if it is not there or is unreadable.
     pub(crate) fn store_time(
         &self,
         topic: &str,
@@ -132,15 +132,18 @@ impl Reader {
         offset: i64,
     ) -> Result<Option<i64>, StoreError> {
         let time = || match self.entry(topic, queue_id, offset)? {
-            Some(entry) => if_found(self.0.records.store_time(entry.physical_offset)),
+            Some(entry) => self.0.records.store_time(entry.physical_offset),
             None => Ok(None),
         };
-        time().context("read a message's time")
+        // A damaged entry may point to another message.
+        let time = time().context("read a message's time")?;
+        Ok(time.filter(|(at, _)| *at == offset).map(|(_, stored_ms)| stored_ms))
     }
 
     /// When the first message of the log was stored, in ms since 1970.
     pub(crate) fn earliest_store_time(&self) -> Result<Option<i64>, StoreError> {
-        if_found(self.0.records.store_time(self.log_start())).context("read a message's time")
+        let time = self.0.records.store_time(self.log_start()).context("read a message's time")?;
+        Ok(time.map(|(_, stored_ms)| stored_ms))
     }
 }
 

@@ -13,6 +13,7 @@ use super::derived::Derived;
 use super::queues::Entry;
 use super::segment::Segment;
 use super::{LOG_DIRECTORY, MAX_APPEND_BYTES};
+use crate::durable::if_found;
 
 /// Records that are no further apart than this are read together.
 const GAP_BYTES: u64 = 4096;
@@ -115,29 +116,38 @@ impl Records {
         }
     }
 
-    /// The message that claims to begin there; none where there is nothing like one. It fails if the file ends first.
+    /// The message that claims to begin there; none where there is nothing like one.
     pub(super) fn find(&self, physical_offset: u64) -> io::Result<Option<StoredMessage>> {
-        let Some(segment) = self.segment(physical_offset)? else { return Ok(None) };
-        let mut size = [0; 4];
-        segment.file.read_exact_at(&mut size, physical_offset - segment.start)?;
-        let bytes = u32::from_be_bytes(size) as usize;
+        let Some(size) = self.bytes_at(physical_offset, 4)? else { return Ok(None) };
+        let bytes = (&size[..]).get_u32() as usize;
         if !(FIXED_BYTES..=MAX_APPEND_BYTES).contains(&bytes) {
             return Ok(None);
         }
-        let mut record = vec![0; bytes];
-        segment.file.read_exact_at(&mut record, physical_offset - segment.start)?;
-        let message = StoredMessage::decode(&mut Bytes::from(record)).ok();
+        let record = self.bytes_at(physical_offset, bytes)?;
+        let message = record.and_then(|mut record| StoredMessage::decode(&mut record).ok());
         Ok(message.filter(|one| one.physical_offset == physical_offset.cast_signed()))
     }
 
-    /// When the record that begins there was stored, in ms since 1970.
-    pub(super) fn store_time(&self, physical_offset: u64) -> io::Result<i64> {
-        let segment = self.segment(physical_offset)?.ok_or(io::ErrorKind::NotFound)?;
-        let mut head = [0; HEAD_BYTES];
-        segment.file.read_exact_at(&mut head, physical_offset - segment.start)?;
+    /// The queue offset of the record that begins there, and when it was stored, in ms since 1970.
+    pub(super) fn store_time(&self, physical_offset: u64) -> io::Result<Option<(i64, i64)>> {
+        let Some(head) = self.bytes_at(physical_offset, HEAD_BYTES)? else { return Ok(None) };
+        let long = |at: usize| (&head[at..]).get_i64();
         let is_v6 = (&head[SYS_FLAG_AT..]).get_i32() & sys_flag::BORN_HOST_V6 != 0;
-        let at = STORE_TIME_AT + if is_v6 { IPV6_EXTRA_BYTES } else { 0 };
-        Ok((&head[at..]).get_i64())
+        let stored_ms = long(STORE_TIME_AT + if is_v6 { IPV6_EXTRA_BYTES } else { 0 });
+        let is_record = long(PHYSICAL_OFFSET_AT) == physical_offset.cast_signed();
+        Ok(is_record.then_some((long(QUEUE_OFFSET_AT), stored_ms)))
+    }
+
+    /// Bytes of the log. `None` means that the log does not have them, or that this place of the disk is damaged.
+    fn bytes_at(&self, offset: u64, bytes: usize) -> io::Result<Option<Bytes>> {
+        // Its file may have been removed meanwhile.
+        let Some(segment) = if_found(self.segment(offset))?.flatten() else { return Ok(None) };
+        let mut read = vec![0; bytes];
+        match segment.file.read_exact_at(&mut read, offset - segment.start) {
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(None),
+            Err(error) if is_damage(&error) && is_readable_elsewhere(&segment) => Ok(None),
+            done => done.map(|()| Some(read.into())),
+        }
     }
 
     /// The segment that an offset lies in.
@@ -184,7 +194,7 @@ fn read_span(segment: &Segment, span: &[Wanted]) -> io::Result<Vec<Option<Bytes>
 }
 
 /// Whether an error says that a place of the disk cannot be read, or that the file ends before it.
-pub(super) fn is_damage(error: &io::Error) -> bool {
+fn is_damage(error: &io::Error) -> bool {
     let of_system = Errno::from_io_error(error);
     error.kind() == io::ErrorKind::UnexpectedEof
         || of_system.is_some_and(|errno| [Errno::IO, Errno::BADMSG, Errno::UCLEAN].contains(&errno))

@@ -85,6 +85,19 @@ async fn offsets_are_kept_and_an_answered_one_survives_a_crash() {
 }
 
 #[tokio::test]
+async fn a_new_group_does_not_skip_a_queue_whose_first_message_is_damaged() {
+    let damage = |data: &Path| {
+        let segment = data.join(format!("commitlog/{:020}", 0));
+        let mut log = std::fs::read(&segment).unwrap();
+        let body = log.windows(7).position(|bytes| bytes == b"damaged").unwrap();
+        log[body] ^= 1;
+        std::fs::write(segment, log).unwrap();
+    };
+    let stage = Stage::with_messages("T", 0, &["damaged", "whole"]).await;
+    assert_eq!(stage.restart_after(damage, &[]).await.client("c").progress("T", "0").await, "0");
+}
+
+#[tokio::test]
 async fn a_start_lowers_offsets_and_resets_to_the_end_of_their_queue() {
     // A power cut with `--flush async` may leave such a table.
     let table = r#"{"offsetTable":{"T@g":{"0":2}},"resets":{"T@g":{"0":2}}}"#;

@@ -87,6 +87,8 @@ async fn an_unreadable_message_is_passed_over_and_told() {
     // A disk that is away may come back: nothing may be passed over.
     disk.make_unreadable("commitlog", 0, 0..u64::MAX);
     assert!(reader.read("Topic0", 0, 0, ALL, &|_| true).is_err());
+    assert!(reader.by_key("Topic0", "6", 8, 0, i64::MAX).is_err());
+    assert!(reader.offset_at("Topic0", 0, 0, Boundary::Lower).is_err());
     disk.make_unreadable("commitlog", 0, 0..0);
     assert_eq!(read(0, ALL).records, all.records);
 }
@@ -130,6 +132,34 @@ async fn a_wall_clock_that_was_set_back_finds_sensible_offsets_and_all_keys() {
         let at = usize::try_from(offset).unwrap();
         assert!(times_ms.get(at).is_none_or(|stored_ms| *stored_ms >= asked_ms), "{asked_ms}");
         assert!(at == 0 || times_ms[at - 1] < asked_ms, "{asked_ms} found {at}");
+    }
+}
+
+#[tokio::test]
+async fn a_search_by_time_goes_around_an_unreadable_message() {
+    static NEXT_MS: AtomicI64 = AtomicI64::new(1);
+    let wall_ms = || NEXT_MS.fetch_add(1, Ordering::Relaxed);
+    let options = StoreOptions { wall_ms, segment_bytes: 1 << 16, ..OPTIONS };
+    let (disk, store) = filled(options, 60).await;
+    store.checkpoint().unwrap();
+    let reader = store.reader();
+    let all = decoded(&read_queue(&reader, 0, ALL).records);
+    let finds_the_others = |how: &str| {
+        for (one, offset) in all.iter().zip(0..) {
+            let found = reader.offset_at("Topic0", 0, one.store_timestamp_ms, Boundary::Lower);
+            // Nobody knows when message 5 was stored, so it is not skipped.
+            assert_eq!(found.unwrap(), if offset == 6 { 5 } else { offset }, "{how}");
+        }
+    };
+    let at = all[5].physical_offset.unsigned_abs();
+    disk.make_unreadable("commitlog", 0, at..at + 1);
+    finds_the_others("a bad sector");
+    disk.make_unreadable("commitlog", 0, 0..0);
+    overwrite(&disk, 0, at, &[0; 80]);
+    finds_the_others("a blank record");
+    for entry in [[0xFF; 20], [0; 20]] {
+        disk.open("consumequeue/Topic0/0", 0).unwrap().write_all_at(&entry, 5 * 20).unwrap();
+        finds_the_others("a damaged entry");
     }
 }
 
