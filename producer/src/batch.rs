@@ -2,7 +2,7 @@
 //! own. The functions are pure. Source: RocketMQ `MessageBatch.generateFromList`.
 
 use bytes::Bytes;
-use signpost_remoting::message::batch::{BatchMessage, FIXED_BYTES, encode};
+use signpost_remoting::message::batch::{BatchMessage, FIXED_BYTES, MESSAGES_MAX, encode};
 use signpost_remoting::message::{RETRY_PREFIX, properties};
 
 use crate::message::{InvalidMessage, Message, wrong};
@@ -55,15 +55,15 @@ pub(crate) fn check<'a>(
     Ok((first, encode(&entries).or_else(|error| wrong("batch", error))?))
 }
 
-/// Splits messages, in order, into batches of at most `max_bytes` each. A message that is too large gets a batch of its
-/// own. All messages must be of one topic, as in any batch.
+/// Splits messages, in order, into batches of at most `max_bytes` and 4,096 messages each. A message that is too large gets
+/// a batch of its own. All messages must be of one topic, as in any batch.
 #[must_use]
 pub fn split_into_batches(messages: &[Message], max_bytes: usize) -> Vec<&[Message]> {
     let mut batches = Vec::new();
     let (mut start, mut bytes) = (0, 0_usize);
     for (at, message) in messages.iter().enumerate() {
         let more = entry_bytes_max(message);
-        if at > start && bytes.saturating_add(more) > max_bytes {
+        if at > start && (bytes.saturating_add(more) > max_bytes || at - start == MESSAGES_MAX) {
             batches.push(&messages[start..at]);
             (start, bytes) = (at, 0);
         }
@@ -142,5 +142,13 @@ mod tests {
         let sizes: Vec<_> = split_into_batches(&messages, 500).iter().map(|b| b.len()).collect();
         assert_eq!(sizes, [1, 1, 2]);
         assert!(split_into_batches(&[], 500).is_empty());
+    }
+
+    #[test]
+    fn a_batch_has_no_more_messages_than_the_embedded_broker_accepts() {
+        let messages = vec![message("a"); 4097];
+        let sizes: Vec<_> =
+            split_into_batches(&messages, 4 << 20).iter().map(|b| b.len()).collect();
+        assert_eq!(sizes, [4096, 1]);
     }
 }

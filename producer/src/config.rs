@@ -48,7 +48,7 @@ pub struct ProducerConfig {
     /// for each attempt. The last attempt has all the time that is left.
     #[default(Duration::from_secs(1))]
     pub attempt_timeout: Duration,
-    /// Attempts after the first (RocketMQ `retryTimesWhenSendFailed`).
+    /// Attempts after the first (RocketMQ `retryTimesWhenSendFailed`). From the third retry on, each waits 10 ms.
     #[default(2)]
     pub retries: u32,
     /// This replaces [`Self::retries`] for async sends, which are retried only when the broker was not reached or did not

@@ -84,7 +84,7 @@ impl ProducerState {
             }
         };
         let topic = self.routes.topic(&first.topic).map_err(not_begun)?;
-        let _permits = self.permits(body.len(), deadline).await?;
+        let _permits = self.permits(body.len(), self.latest_start(deadline)).await?;
         Ok(Outgoing {
             fixed_queue: self.fixed_queue(&topic, first, selector, deadline).await?,
             topic,

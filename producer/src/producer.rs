@@ -169,7 +169,7 @@ impl Producer {
 
     /// Sends messages of one topic together to one queue, where they are stored one after the other. Each attempt
     /// stores all of them or none. Use [`split_into_batches`](crate::split_into_batches) for more than
-    /// [`ProducerConfig::max_message_bytes`].
+    /// [`ProducerConfig::max_message_bytes`], or than the 4,096 messages that an embedded broker accepts.
     ///
     /// # Errors
     /// As [`Producer::send`], for all of them together. They also fail if they cannot form a batch: they have different
@@ -221,7 +221,7 @@ impl Producer {
     }
 
     /// Waits until all sends under way have ended, and refuses new ones. Then it unregisters the producer at the
-    /// brokers and closes the connections.
+    /// brokers and closes the connections. One-way messages that a slow broker has not read by then may be lost.
     pub async fn close(&self) {
         let all = u32::try_from(self.0.config.max_in_flight).unwrap_or(u32::MAX);
         let _under_way = self.0.sends.acquire_many(all).await;

@@ -20,7 +20,7 @@
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep_until};
 
 use crate::attempt::may_have_stored;
 use crate::faults::FaultAvoidance;
@@ -30,9 +30,11 @@ use crate::outgoing::Outgoing;
 use crate::producer::ProducerState;
 use crate::queues::Destination;
 
-/// If all attempts have surely failed, a retry needs this much remaining time, or a tenth of the timeout if that is less.
-/// Otherwise the deadline might end the retry, and the caller would get an unknown outcome instead of the refusal.
-const RETRY_TIME_MIN: Duration = Duration::from_millis(250);
+/// A send that has waited for its turn, or has surely failed so far, needs this much remaining time for an attempt, or a
+/// tenth of the timeout if that is less. Otherwise the deadline might end the attempt, and the outcome would be unknown.
+const ATTEMPT_TIME_MIN: Duration = Duration::from_millis(250);
+/// The pause before each attempt after the third. Without it, a large number of retries would be a busy loop.
+const RETRY_PAUSE: Duration = Duration::from_millis(10);
 
 impl ProducerState {
     /// Sends until a broker has stored the message, no attempt is left, or the deadline has passed. Returns one outcome
@@ -91,10 +93,12 @@ impl ProducerState {
             maybe_stored |= may_have_stored(&last);
             let (queue, address) = (to.queue, to.address.to_string());
             failed.push(Attempt { queue, address, cause: last.clone() });
-            let margin = RETRY_TIME_MIN.min(self.config.send_timeout / 10);
+            if (3..attempts).contains(&number) {
+                sleep_until(deadline.min(Instant::now() + RETRY_PAUSE)).await;
+            }
             let gives_up = match maybe_stored {
                 true => !self.config.retry_unknown,
-                false => Instant::now() + margin >= deadline,
+                false => Instant::now() >= self.latest_start(deadline),
             };
             if gives_up || !self.may_try_again(&last, outgoing.mode) {
                 break;
@@ -106,6 +110,11 @@ impl ProducerState {
             None if maybe_stored => Err(SendError::Unknown { cause: last, attempts: failed }),
             None => Err(SendError::Failed { cause: last, attempts: failed }),
         }
+    }
+
+    /// The last moment at which an attempt is worth beginning.
+    pub(crate) fn latest_start(&self, deadline: Instant) -> Instant {
+        deadline - ATTEMPT_TIME_MIN.min(self.config.send_timeout / 10)
     }
 
     /// Returns the maximum number of attempts for this send, including the first one.

@@ -87,7 +87,7 @@ pub(crate) struct ProduceArgs {
     /// Ask for no answers at all
     #[arg(long, conflicts_with = "batch")]
     pub(crate) oneway: bool,
-    /// Send this many messages in one request
+    /// Send this many messages in one request; an embedded broker accepts up to 4096
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     pub(crate) batch: Option<u16>,
     /// Leave slow and failing brokers alone for a while

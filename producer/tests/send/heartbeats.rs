@@ -36,7 +36,9 @@ async fn all_masters_of_the_topics_in_use_are_told_and_at_the_end_too() {
 #[tokio::test]
 async fn a_broker_that_enters_a_route_is_told_even_if_intervals_and_timeouts_are_endless() {
     let [heartbeat_interval, send_timeout, attempt_timeout] = [Duration::MAX; 3];
-    let endless = ProducerConfig { heartbeat_interval, send_timeout, attempt_timeout, ..config() };
+    let mut endless =
+        ProducerConfig { heartbeat_interval, send_timeout, attempt_timeout, ..config() };
+    endless.brokers.connection.max_calls = usize::MAX;
     let stage = stage(2, endless).await;
     stage.send("x").await.unwrap();
     until_true("the first", || !stage.brokers[0].requests(HEART_BEAT).is_empty()).await;

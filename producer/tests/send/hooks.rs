@@ -127,6 +127,14 @@ async fn a_refused_send_surely_failed_and_was_tried_as_often_as_any_other() {
 }
 
 #[tokio::test]
+async fn endless_retries_pause() {
+    let hooks = Hooks { check_forbidden: vec![Arc::new(Recorder::default())], ..Hooks::default() };
+    let stage = stage(1, ProducerConfig { hooks, retries: u32::MAX, ..config() }).await;
+    let attempts = stage.send("fail").await.unwrap_err().attempts().len();
+    assert!((3..=303).contains(&attempts), "{attempts} attempts in 3 s");
+}
+
+#[tokio::test]
 async fn errors_of_watching_hooks_stop_nothing_and_those_of_rpc_hooks_everything() {
     let recorder = Arc::new(Recorder::default());
     let hooks = Hooks { send_message: vec![Arc::clone(&recorder) as _], ..Hooks::default() };

@@ -45,6 +45,17 @@ async fn async_sends_are_bounded_by_count_and_by_bytes() {
     }
 }
 
+/// Otherwise an overloaded producer would report every outcome as unknown, and blame healthy brokers.
+#[tokio::test]
+async fn a_send_that_would_get_its_turn_just_before_its_deadline_surely_fails() {
+    let stage = stage_with(&[Mode::Hung], ProducerConfig { max_in_flight: 1, ..config() }).await;
+    let begun = std::time::Instant::now();
+    let _first = stage.producer.send_async(&message("first")).await.unwrap();
+    tokio::time::sleep(Duration::from_millis(20)).await;
+    let has_time_left = begun.elapsed() > Duration::from_millis(200);
+    assert!(stage.send("second").await.unwrap_err().is_definite() || has_time_left);
+}
+
 #[tokio::test]
 async fn closing_waits_for_what_is_under_way_and_refuses_the_rest() {
     let stage = stage_with(&[Mode::Slow], config()).await;

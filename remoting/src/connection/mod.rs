@@ -185,7 +185,7 @@ impl Connection {
             origin,
             tls: tls.clone(),
             outgoing,
-            calls: Semaphore::new(max_calls),
+            calls: Semaphore::new(max_calls.min(Semaphore::MAX_PERMITS)),
             closed,
             received_bytes: AtomicU64::new(inbox.len() as u64),
             is_kept: AtomicBool::new(false),

@@ -8,6 +8,8 @@ use super::{MAX_PROPERTIES_BYTES, MessageError, within};
 
 /// Bytes of an entry besides body and properties.
 pub const FIXED_BYTES: usize = 22;
+/// The embedded broker accepts at most this many messages in one batch.
+pub const MESSAGES_MAX: usize = 4096;
 
 /// One message of a batch.
 #[derive(Debug, Clone, PartialEq, Eq)]
