@@ -18,7 +18,7 @@ use signpost_client::types::{PENDING_TOPICS, TopicTodo, TopicTodos};
 use signpost_client::{Client, LeaseStatus, ReadMode};
 use signpost_remoting::body::QueueRef;
 use signpost_remoting::message::QUEUES_MAX;
-use signpost_remoting::response;
+use signpost_remoting::{perm, response};
 use tokio::sync::{Mutex as AsyncMutex, MutexGuard, watch};
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -85,6 +85,8 @@ pub(crate) struct NameCluster {
     pub(crate) catching_up: AsyncMutex<Option<Instant>>,
     /// The registration's epoch at the last catch-up.
     caught_up_in: AtomicU64,
+    /// The epoch in which the last catch-up got no answer, if the broker held no lease then.
+    cut_off_in: AtomicU64,
 }
 
 /// When the most recent lookup of a topic began, and its answer. It is locked during a lookup.
@@ -104,6 +106,7 @@ impl NameCluster {
             failed_changes: Mutex::default(),
             catching_up: AsyncMutex::default(),
             caught_up_in: AtomicU64::new(NEVER),
+            cut_off_in: AtomicU64::new(NEVER),
         }
     }
 
@@ -141,7 +144,8 @@ impl NameCluster {
         RouteAnswer::OnThisBroker(Topic {
             read_queue_nums: ours.read_queue_nums,
             write_queue_nums: ours.write_queue_nums,
-            perm: ours.perm,
+            // With any other bit, the name cluster would refuse this broker's whole registration.
+            perm: ours.perm & (perm::READ | perm::WRITE | perm::INHERIT),
             topic_sys_flag: ours.topic_sys_flag,
             order: false,
         })
@@ -185,7 +189,7 @@ impl NameCluster {
     }
 
     /// Asks for the changes of topics that this broker still has to make. If the name cluster does not answer, the broker
-    /// counts as caught up only if it holds no lease: a broker without contact keeps serving the topics that it knows.
+    /// counts as caught up only while it holds no lease: a broker without contact keeps serving the topics that it knows.
     pub(crate) async fn fetch_pending_changes<'a>(
         &self,
         mut asked_at: MutexGuard<'a, Option<Instant>>,
@@ -199,12 +203,14 @@ impl NameCluster {
             let mut todos: TopicTodos = serde_json::from_str(&text).ok()?;
             Some((topic, todos.remove(&self.broker_name)?))
         };
+        let is_cut_off = asked.is_err() && !self.holds_lease();
+        self.cut_off_in.store(if is_cut_off { epoch } else { NEVER }, Ordering::Release);
         let epoch = match &asked {
             // An answer never makes an unregistered broker count as caught up, because its registration may be under way,
             // and a topic may be deleted after this answer but before the registration arrives.
             Ok(_) if epoch == NOT_REGISTERED => NEVER,
-            Err(_) if self.holds_lease() => self.caught_up_in.load(Ordering::Acquire),
-            _ => epoch,
+            Ok(_) => epoch,
+            Err(_) => self.caught_up_in.load(Ordering::Acquire),
         };
         let listed = asked.ok().map(|answer| {
             let rows = answer.value.unwrap_or_default().values.into_iter();
@@ -225,7 +231,9 @@ impl NameCluster {
     /// epoch has changed since the last catch-up. An unregistered broker asks before every send for
     /// as long as the name cluster answers.
     pub(crate) fn may_have_missed_changes(&self) -> bool {
-        self.caught_up_in.load(Ordering::Acquire) != self.epoch()
+        let epoch = self.epoch();
+        self.caught_up_in.load(Ordering::Acquire) != epoch
+            && (self.cut_off_in.load(Ordering::Acquire) != epoch || self.holds_lease())
     }
 
     /// Whether this broker is registered, and its lease has not run out.

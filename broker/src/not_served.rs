@@ -20,6 +20,8 @@ const POP: Missing = Missing("POP consumers: use a push, pull or lite pull consu
 pub(crate) const SQL92: Missing = Missing("SQL92 filters: filter by tags");
 /// Messages to be delivered at any time.
 pub(crate) const TIMERS: Missing = Missing("timer messages: use a delay level");
+/// Batches that are stored as one record, as in a stock broker's `BatchCQ`.
+pub(crate) const WRAPPED_BATCHES: Missing = Missing("wrapped batches: clear sysFlag's bits 0xC0");
 /// Topics whose queues stay what they are while they move between brokers.
 const STATIC_TOPICS: Missing = Missing("static topics: make an ordinary topic");
 /// Users and what they may do.

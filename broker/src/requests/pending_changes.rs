@@ -53,6 +53,9 @@ impl Service {
     /// The broker holds a valid lease, and cannot fetch the changes.
     pub(super) async fn catch_up(&self) -> Result<(), Refused> {
         let names = &self.name_cluster;
+        if !names.may_have_missed_changes() {
+            return Ok(());
+        }
         // If the broker gets a new epoch during the first attempt, it must ask once more.
         for _ in 0..2 {
             self.ask_for_changes_if(|| names.may_have_missed_changes()).await;

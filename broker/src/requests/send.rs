@@ -11,7 +11,7 @@ use std::time::Instant;
 use futures_util::FutureExt as _;
 use signpost_remoting::message::id::offset_id;
 use signpost_remoting::message::{
-    MAX_PROPERTIES_BYTES, RETRY_PREFIX, StoredMessage, batch, properties, sys_flag,
+    MAX_PROPERTIES_BYTES, MessageError, RETRY_PREFIX, StoredMessage, batch, properties, sys_flag,
 };
 use signpost_remoting::send::{SendHeader, SendResponse, UNKNOWN_QUEUE};
 use signpost_remoting::{Connection, RemotingCommand, Reply, perm, request, response};
@@ -25,7 +25,6 @@ use crate::service::{Service, check_writable};
 use crate::store::{StoreError, bare_message};
 use crate::topics::{Topic, TopicTable};
 
-const MAX_BATCH_MESSAGES: usize = 4096;
 /// The initial capacity for the properties that the broker adds.
 const OUR_PROPERTIES_BYTES: usize = 80;
 
@@ -90,9 +89,7 @@ impl Service {
         connection: Connection,
         mut send: SendRequest,
     ) -> Result<Option<RemotingCommand>, Refused> {
-        if self.name_cluster.may_have_missed_changes() {
-            self.catch_up().await?;
-        }
+        self.catch_up().await?;
         self.wait_for_deletion(&send.header.topic).await?;
         // A send may recreate the topic only after the name cluster confirms its deletion.
         if self.config.auto_create_topics {
@@ -246,8 +243,14 @@ impl Service {
         // RocketMQ decides by the header's field alone, so a batch may also come with the code of a single message.
         let is_batch = header.batch || request.code == request::SEND_BATCH_MESSAGE;
         let inner = match is_batch {
-            true => batch::decode(request.body, MAX_BATCH_MESSAGES)
-                .map_err(|error| illegal(format!("the batch cannot be read: {error}")))?,
+            true => {
+                batch::decode(request.body, batch::MESSAGES_MAX).map_err(|error| match error {
+                    MessageError::TooLong { limit, .. } => {
+                        illegal(format!("the batch has more than {limit} messages; split it"))
+                    }
+                    error => illegal(format!("the batch cannot be read: {error}")),
+                })?
+            }
             false => vec![batch::BatchMessage {
                 flag: header.flag,
                 body: request.body,
@@ -301,6 +304,10 @@ impl Service {
         {
             // With this code producers try another broker, which may serve transactions.
             return Err(not_served::TRANSACTIONS.refused(response::NO_PERMISSION));
+        }
+        // Consumers would take the body for a batch, and stop at it if it is none.
+        if header.sys_flag & sys_flag::WRAPPED_BATCH == sys_flag::WRAPPED_BATCH {
+            return Err(not_served::WRAPPED_BATCHES.refused(response::MESSAGE_ILLEGAL));
         }
         let is_delayed = self.schedule.level(text)?.is_some();
         // If a message has both, RocketMQ uses the level.

@@ -11,6 +11,7 @@ use super::send::refuse_or_close;
 use crate::refused::{Refused, done};
 use crate::replication::PendingConfirmation;
 use crate::service::{Service, check_writable};
+use crate::topics::Topic;
 
 /// The first retry waits as long as this level; each further one a level longer.
 const FIRST_LEVEL: i32 = 3;
@@ -68,8 +69,7 @@ impl Service {
             properties::set(text, properties::DELAY, &level.to_string());
             let queues = u32::try_from(group.retry_queue_nums).unwrap_or_default();
             message.topic = format!("{RETRY_PREFIX}{}", header.group);
-            self.wait_until_deletion_is_confirmed(&message.topic).await?;
-            let topic = self.ensure_topic(&message.topic, queues).await?;
+            let topic = self.topic_of_group(&message.topic, queues).await?;
             check_writable(&message.topic, &topic)?;
             self.share_topic_if_new(&message.topic).await;
             message.queue_id = self.choose_queue(&topic);
@@ -83,6 +83,14 @@ impl Service {
         Ok(Some(self.storing(|store| store.append(vec![message]))?))
     }
 
+    /// Finds or creates a retry or dead-letter topic, once no deletion of it can take the message along.
+    async fn topic_of_group(&self, name: &str, queues: u32) -> Result<Topic, Refused> {
+        self.catch_up().await?;
+        self.wait_for_deletion(name).await?;
+        self.wait_until_deletion_is_confirmed(name).await?;
+        self.ensure_topic(name, queues).await
+    }
+
     /// Makes a message a dead letter of a group, with no delay.
     async fn to_dead_letters(
         &self,
@@ -90,8 +98,7 @@ impl Service {
         message: &mut StoredMessage,
     ) -> Result<(), Refused> {
         message.topic = format!("{DEAD_LETTER_PREFIX}{group}");
-        self.wait_until_deletion_is_confirmed(&message.topic).await?;
-        let topic = self.ensure_topic(&message.topic, DEAD_LETTER_QUEUES).await?;
+        let topic = self.topic_of_group(&message.topic, DEAD_LETTER_QUEUES).await?;
         message.queue_id = self.choose_queue(&topic);
         message.properties = properties::without(&message.properties, properties::DELAY);
         self.metrics.dead_letter(group);

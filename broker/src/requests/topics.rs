@@ -98,11 +98,12 @@ impl Service {
     /// UPDATE_AND_CREATE_TOPIC (17).
     pub(super) async fn create_topic(self: Arc<Self>, request: RemotingCommand) -> Answer {
         let header = CreateTopicHeader::from_ext(&request.ext)?;
+        let negative = |_| Refused::system("topicSysFlag must not be negative");
         let topic = Topic {
             read_queue_nums: header.read_queue_nums,
             write_queue_nums: header.write_queue_nums,
             perm: header.perm,
-            topic_sys_flag: header.topic_sys_flag.unsigned_abs(),
+            topic_sys_flag: header.topic_sys_flag.try_into().map_err(negative)?,
             order: header.order,
         };
         let attributes = TopicAttributesHeader::from_ext(&request.ext)?.attributes;

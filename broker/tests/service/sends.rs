@@ -82,7 +82,9 @@ async fn refusals() {
     let producer = stage.producer();
     let with = |key, value: &str| header_with("T", 0, key, value);
     let no_default = SendHeader { default_topic: String::new(), ..header("Unknown", 0) };
+    let wrapped = SendHeader { sys_flag: 0xC0, ..header("T", 0) };
     for (what, sent, code) in [
+        ("wrapped", send(&wrapped, "x"), response::MESSAGE_ILLEGAL),
         ("queue", send(&header("T", 4), "x"), response::SYSTEM_ERROR),
         ("name", send(&header("a b", 0), "x"), response::SYSTEM_ERROR),
         ("long name", send(&header(&"t".repeat(128), 0), "x"), response::SYSTEM_ERROR),

@@ -10,6 +10,7 @@ use signpost_remoting::pull::sys_flag;
 use signpost_remoting::response::{self, SERVICE_NOT_AVAILABLE, TOPIC_NOT_EXIST};
 use signpost_remoting::send::SendHeader;
 use signpost_testkit::assert_contains;
+use signpost_testkit::name_cluster::Mode;
 use signpost_testkit::requests::{command, frames, send};
 use signpost_testkit::wait::{until_seen, until_true};
 
@@ -257,6 +258,21 @@ async fn a_registered_broker_takes_no_message_before_it_knows_which_topics_were_
     producer.store("U", 0, &["stays"]).await;
 }
 
+#[tokio::test]
+async fn a_broker_whose_lease_comes_back_must_still_learn_which_topics_were_deleted() {
+    let names = Names::start().await;
+    names.tables().fails_key_reads = true;
+    names.tables().lease_ttl_ms = Some(400);
+    let stage = Stage::start_knowing(names, &["T"], &[]).await;
+    stage.names.until_registered(1).await;
+    let producer = stage.producer();
+    let send = || async { Ok::<_, ()>(producer.send("T", 0, "x").await.code) };
+    for (mode, code) in [(Mode::Dead, 0), (Mode::Up, SERVICE_NOT_AVAILABLE)] {
+        stage.names.fake.set_mode(0, mode);
+        until_seen("it serves only without a lease", send, |seen| *seen == code).await;
+    }
+}
+
 /// A broker that keeps failing to delete the topic `T`, until the directory at the returned path is removed.
 async fn failing_to_delete() -> (Stage, PathBuf) {
     let stage = Stage::start_knowing(Names::start().await, &["T", "U"], &[]).await;
@@ -304,6 +320,13 @@ async fn retries_and_dead_letters_wait_for_a_pending_deletion_of_their_topic() {
         let fields = [("offset", &*offset), ("group", "g"), ("delayLevel", level)];
         assert_eq!(consumer.call(36, &fields).await.code, SERVICE_NOT_AVAILABLE);
         assert_eq!(consumer.call(351, &[("topic", topic)]).await.code, TOPIC_NOT_EXIST);
+        // The next process cannot find out what is pending.
+        stage.names.tables().fails_key_reads = true;
+        let stage = stage.restart(&[]).await;
+        stage.names.until_registered(2).await;
+        let consumer = stage.client("c");
+        let send_back = || async { Ok::<_, ()>(consumer.call(36, &fields).await.code) };
+        until_seen("it is refused", send_back, |code| *code == SERVICE_NOT_AVAILABLE).await;
     }
 }
 
@@ -345,6 +368,15 @@ async fn requests_and_pending_changes_have_the_limits_of_the_name_cluster() {
         assert_eq!(operator.call(17, &topic_fields("U", queues, "6")).await.code, 0, "{queues}");
     }
     assert_ne!(operator.send("U", -1, "x").await.code, 0, "no queue could be read");
+    for flag in ["-1", "-2147483648"] {
+        let fields = [&topic_fields("V", "1", "6")[..], &[("topicSysFlag", flag)]].concat();
+        assert_eq!(operator.call(17, &fields).await.code, response::SYSTEM_ERROR, "{flag}");
+    }
+    // Port 9876 accepts RocketMQ's priority bit, and a registration over HTTP does not.
+    stage.names.set_route("W", &route(1, 14));
+    operator.store("W", 0, &["x"]).await;
+    stage.names.until("the topic is registered", |tables| tables.topics().contains_key("W")).await;
+    assert_eq!(stage.names.tables().topics()["W"].perm, 6);
     let put = r#"put\":{\"index\":5,\"queues\":{\"readQueueNums\":65536}}"#;
     stage.names.tables().pending_topics = Some(DELETE_T.replace(r#"delete\":5"#, put));
     until_polled_twice(&stage).await;
