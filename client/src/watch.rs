@@ -22,6 +22,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use crate::call::{Floor, Request};
 use crate::client::{Client, ReadMode, waiting_request};
 use crate::connection::{Endpoint, RawAnswer};
+use crate::options::DURATION_MAX;
 use crate::outcome::{Answer, CallError, Cause};
 use crate::session::History;
 use crate::types::{Route, Routes, headers};
@@ -41,7 +42,7 @@ const MIN_PAUSE: Duration = Duration::from_millis(20);
 /// The longest pause while no replica answers.
 const MAX_PAUSE: Duration = Duration::from_secs(1);
 
-/// How a watch behaves.
+/// How a watch behaves. Intervals below 20 ms count as 20 ms.
 #[derive(Debug, Clone, SmartDefault)]
 pub struct WatchOptions {
     /// How long a replica waits for a change before it answers. At most a minute.
@@ -104,7 +105,9 @@ impl Client {
         let topics: BTreeSet<String> = topics.into_iter().map(Into::into).collect();
         check(&topics)?;
         self.follow_members();
-        let options = WatchOptions { wait: options.wait.min(MAX_WAIT), ..options };
+        let within = |interval: Duration, max| interval.clamp(MIN_PAUSE, max);
+        let [poll, probe] = [options.poll, options.probe].map(|one| within(one, DURATION_MAX));
+        let options = WatchOptions { wait: within(options.wait, MAX_WAIT), poll, probe, ..options };
         let watch = RouteWatch::with_task(|wanted, table_sender| {
             let client = self.clone();
             WatchTask { client, options, wanted, table_sender, failures: 0 }.run()
@@ -244,7 +247,7 @@ impl WatchTask {
                 answered = self.client.shared.attempt_once(&request, Arc::clone(&endpoint)) => answered,
                 Err(cause) = self.probe(&endpoint, begun) => Err(cause),
                 _ = wanted.changed() => return,
-                () = sleep_until(begun + self.options.poll.min(crate::DURATION_MAX)) => return,
+                () = sleep_until(begun + self.options.poll) => return,
             };
             match answered.and_then(RawAnswer::parse) {
                 Ok(answer) => self.publish(topics, generation, answer),

@@ -47,6 +47,16 @@ async fn the_largest_duration_stands_for_no_limit() {
     }
 }
 
+#[tokio::test]
+async fn intervals_of_zero_are_no_busy_loop() {
+    let ([wait, poll, probe], begun) = ([Duration::ZERO; 3], Instant::now());
+    let (fake, _watch) =
+        watching(1, WatchOptions { wait, poll, probe, ..Default::default() }).await;
+    sleep(Duration::from_millis(200)).await;
+    let requests = fake.count(&Method::GET, "/") as u128;
+    assert!(requests <= 5 + begun.elapsed().as_millis() / 5, "{requests} requests");
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_change_arrives_at_once_and_one_request_waits_for_all() {
     let fake = FakeCluster::new(3);
