@@ -12,9 +12,10 @@ use signpost_remoting::body::{LockBatch, QueueRef, Subscription};
 use signpost_remoting::broker::{
     ConsumerGroupHeader, GetGroupHeader, OffsetResponseHeader, SendBackHeader, TopicHeader,
 };
+use signpost_remoting::message::properties::{self, RETRY_TOPIC};
 use signpost_remoting::message::sys_flag::{COMPRESSED, COMPRESSION_MASK};
 use signpost_remoting::message::{
-    DEFAULT_TOPIC, FIXED_BYTES, RETRY_PREFIX, StoredMessage, unix_ms,
+    DEFAULT_TOPIC, FIXED_BYTES, MAX_PROPERTIES_BYTES, RETRY_PREFIX, StoredMessage, unix_ms,
 };
 use signpost_remoting::pull::{PullHeader, PullResponse, sys_flag};
 use signpost_remoting::send::SendHeader;
@@ -298,6 +299,12 @@ impl QueueCalls<'_> {
     /// Sends a copy of a message to the group's dead letters. A broker puts there what is sent to the retry topic with more
     /// retries than are allowed (RocketMQ `SendMessageProcessor.handleRetryAndDLQ`).
     pub(crate) async fn send_dead_letter(&self, message: &StoredMessage) -> Result<(), Error> {
+        let mut properties = message.properties.clone();
+        // All topics of the group share its dead letters. The broker needs some room for its own properties.
+        if message.property(RETRY_TOPIC).is_none() && properties.len() + 512 < MAX_PROPERTIES_BYTES
+        {
+            properties::set(&mut properties, RETRY_TOPIC, &message.topic);
+        }
         let header = SendHeader {
             producer_group: self.group.to_owned(),
             topic: format!("{RETRY_PREFIX}{}", self.group),
@@ -306,7 +313,7 @@ impl QueueCalls<'_> {
             sys_flag: message.sys_flag & (COMPRESSED | COMPRESSION_MASK),
             born_timestamp_ms: message.born_timestamp_ms,
             flag: message.flag,
-            properties: message.properties.clone(),
+            properties,
             reconsume_times: message.reconsume_times.saturating_add(1).max(1),
             max_reconsume_times: Some(0),
             broker_name: Some(self.queue.broker_name.clone()),

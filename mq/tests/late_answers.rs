@@ -7,6 +7,7 @@ use futures_util::FutureExt as _;
 use signpost_mq::{Client, Options, PullConsumer};
 use signpost_remoting::message::StoredMessage;
 use signpost_remoting::pull::PullResponse;
+use signpost_remoting::send::SendHeader;
 use signpost_remoting::{RemotingCommand, Reply, request, response};
 use signpost_testkit::name_cluster::FakeCluster;
 use signpost_testkit::requests::answer_with;
@@ -22,7 +23,7 @@ fn answer(code: i32, offset: i64) -> RemotingCommand {
 
 fn the_message() -> RemotingCommand {
     let mut record = BytesMut::new();
-    StoredMessage::default().encode_into(&mut record).unwrap();
+    StoredMessage { topic: "t".into(), ..Default::default() }.encode_into(&mut record).unwrap();
     answer(response::SUCCESS, 1).with_body(record)
 }
 
@@ -198,4 +199,46 @@ async fn an_ordered_consumer_keeps_its_lock_while_it_waits_at_a_damaged_record()
     for expected in begin.into_iter().chain([request::PULL_MESSAGE; 3]) {
         assert_eq!(timeout(PATIENCE, codes.recv()).await, Ok(Some(expected)));
     }
+}
+
+#[tokio::test]
+async fn an_ordered_broadcast_keeps_its_order_while_its_queue_leaves_the_routes_and_returns() {
+    let (address, _port) = answer_with(|_, asked| match asked.ext.get("queueOffset") {
+        Some("0") if asked.ext.get("queueId") == Some("0") => Reply::Now(the_message()),
+        Some(_) => Reply::Nothing,
+        None => Reply::Now(answer(response::SUCCESS, 0)),
+    })
+    .await;
+    let names = FakeCluster::new(1);
+    names.put_route("t", &[("a", &address)]);
+    let mq = Client::of_cluster(names.client(Default::default()), Default::default(), None);
+    let builder = mq.consumer("g").subscribe("t", "*").ordered().broadcast(None);
+    let mut consumer = builder.handover_timeout(Duration::ZERO).start().await.unwrap();
+    let _in_work = timeout(PATIENCE, consumer.recv()).await.unwrap();
+    for broker in [("b", "away.invalid:1"), ("a", &address)] {
+        names.put_route("t", &[broker]);
+        assert!(timeout(Duration::from_millis(500), consumer.recv()).await.is_err());
+    }
+}
+
+#[tokio::test]
+async fn a_dead_letter_that_is_sent_as_a_copy_names_its_topic() {
+    let (tell, mut sent) = tokio::sync::mpsc::unbounded_channel();
+    let (address, _port) =
+        answer_with(move |_, asked| match (asked.code, asked.ext.get("queueOffset")) {
+            (request::CONSUMER_SEND_MSG_BACK, _) => Reply::Now(answer(response::SYSTEM_ERROR, 0)),
+            (request::SEND_MESSAGE_V2, _) => {
+                tell.send(asked).map_or(Reply::Nothing, |()| Reply::Now(answer(0, 0)))
+            }
+            (_, Some("0")) => Reply::Now(the_message()),
+            (_, Some(_)) => Reply::Nothing,
+            _ => Reply::Now(answer(response::SUCCESS, 0).with_body(r#"{"consumerIdList":["c"]}"#)),
+        })
+        .await;
+    let consumer = client_of(&[("a", &address)]).consumer("g").subscribe("t", "*").client_id("c");
+    let mut consumer = consumer.start().await.unwrap();
+    timeout(PATIENCE, consumer.recv()).await.unwrap().dead_letter();
+    let copy = timeout(PATIENCE, sent.recv()).await.unwrap().unwrap();
+    let properties = SendHeader::decode(copy.code, &copy.ext).unwrap().properties;
+    assert!(properties.contains("RETRY_TOPIC\u{1}t\u{2}"), "{properties:?}");
 }

@@ -80,6 +80,11 @@ async fn member(
              topics and tags, or messages are missed: use another group, or stop them"
         )));
     }
+    if found.members.is_empty() && !is_whole {
+        output::complain(format!(
+            "signpost: the running members of group {group} cannot be checked, because a broker has not answered"
+        ));
+    }
     let read = others(found.queues.into_iter().map(|one| one.queue.topic).collect());
     let why = match (read.is_empty(), is_whole) {
         (true, true) => return Ok(mq.consumer(group)),

@@ -51,7 +51,7 @@ pub(super) fn hold(
             };
             held.stop.run_until_cancelled(pulls).await;
             let Shared { settings, stop: closing, .. } = &*held.shared;
-            if settings.needs_locks() {
+            if settings.is_ordered {
                 closing.run_until_cancelled(held.until(Awaited::Idle)).await;
             }
             let idle = held.until(Awaited::Idle);

@@ -79,6 +79,7 @@ async fn each_broker_that_has_only_slaves_is_named() {
     cluster.signpost("explain orders").await.says(&["only stock consumers read"]);
     cluster.spawn("consume", "consume orders --follow").says(x).await;
     let mut member = cluster.spawn("member", "consume orders --follow --group g");
+    member.says("running members of group g cannot be checked").await;
     member.says(&format!("queue=orders@x:0 error={x}")).await;
 
     // The queue goes on failing for another reason, which is logged too.
