@@ -6,7 +6,7 @@ use std::future::ready;
 
 use futures_util::{StreamExt as _, stream};
 use serde::Serialize;
-use signpost_client::types::{MissingBroker, TopicSettings};
+use signpost_client::types::{MissingBroker, QueueData, TopicConfig, TopicSettings};
 use signpost_client::{CallError, Client, ReadMode};
 use signpost_remoting::perm::WRITE;
 
@@ -152,29 +152,41 @@ async fn check_queues(client: &Client, document: &Document) -> Result<(), Failur
     let mut existing = client.topics(ReadMode::Linearizable).await?.value.topics;
     // A comma would end the name in the query. No topic with one can be imported.
     existing.retain(|topic| wanted.contains_key(topic) && !topic.contains(','));
-    let mut losses = Vec::new();
+    let mut routes = BTreeMap::new();
     for topics in existing.chunks(ROUTES_AT_ONCE) {
-        let routes = client.routes(topics.iter().map(String::as_str), ReadMode::Linearizable);
-        for (topic, route) in routes.await?.value.routes {
-            for queues in route.into_iter().flat_map(|route| route.queue_datas) {
-                let (broker, now) = (&queues.broker_name, queues.read_queue_nums);
-                let Some(then) = wanted.get(&topic).and_then(|on| on.0.get(broker)) else {
-                    continue;
-                };
-                if let Some(then) = then.read_queue_nums.filter(|then| *then < now) {
-                    losses.push(format!("{topic:?} on {broker:?}: {then} instead of {now} queues"));
-                }
-                if queues.is_writable() && then.perm.is_some_and(|perm| perm & WRITE == 0) {
-                    losses.push(format!("{topic:?} on {broker:?}: not writable"));
-                }
+        let some = client.routes(topics.iter().map(String::as_str), ReadMode::Linearizable);
+        routes.extend(some.await?.value.routes);
+    }
+    let mut losses = Vec::new();
+    for (topic, on) in wanted {
+        for (broker, then) in &on.0 {
+            let mut queues = routes.get(topic).into_iter().flatten().flat_map(|it| &it.queue_datas);
+            let now = queues.find(|queues| queues.broker_name == *broker);
+            losses.extend(loss(now, then).map(|loss| format!("{topic:?} on {broker:?}: {loss}")));
+            if now.is_some_and(QueueData::is_writable)
+                && then.perm.is_some_and(|perm| perm & WRITE == 0)
+            {
+                losses.push(format!("{topic:?} on {broker:?}: not writable"));
             }
         }
     }
     let Some(losses) = text::short_list(losses) else { return Ok(()) };
     Err(Failure::failed(format!(
-        "nothing is imported, because topics would lose their write permission, or queues that may hold unread \
-         messages. Change the file, or add --force:{losses}"
+        "nothing is imported, because topics would lose their write permission, or have queues that nobody \
+         reads. Change the file, or add --force:{losses}"
     )))
+}
+
+/// Says how a change leaves queues without readers, if it does.
+fn loss(now: Option<&QueueData>, then: &TopicSettings) -> Option<String> {
+    let read = then.read_queue_nums?;
+    let written_now = now.map_or(TopicConfig::default().write_queue_nums, |it| it.write_queue_nums);
+    let written = then.write_queue_nums.unwrap_or(written_now);
+    match now.map(|now| now.read_queue_nums) {
+        Some(now) if read < now => Some(format!("{read} instead of {now} queues")),
+        Some(_) if written <= written_now => None,
+        _ => (read < written).then(|| format!("{read} queues to read, and {written} to write")),
+    }
 }
 
 #[cfg(test)]
