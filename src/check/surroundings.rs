@@ -42,12 +42,7 @@ async fn of_replica(options: &namesrv::NamesrvArgs, found: &mut Verdict) {
         ("peer-addr", &options.peer_addr),
         ("remoting-addr", &options.remoting_addr),
     ];
-    for (n, (option, address)) in listens.iter().enumerate() {
-        let same = |(_, other): &&(&str, &String)| overlap(address, other);
-        if let Some((other, _)) = listens[..n].iter().find(same) {
-            found.problems.push(format!("{option}: {address} is taken by {other}"));
-        }
-    }
+    check_ports(&listens, found);
     let is_known = !found.is_open("node-id");
     for peer in options.peers.iter().filter(|peer| !is_known || peer.id == options.node_id) {
         let (told, own) = (port_of(&peer.address), port_of(&options.peer_addr));
@@ -99,12 +94,31 @@ async fn of_broker(options: &broker::BrokerArgs, found: &mut Verdict) {
              the name cluster, on port {HTTP_PORT} by default"
         )
     }));
-    let advertised = options.config.advertise.as_ref().unwrap_or(&options.config.listen);
+    let config = &options.config;
+    let ha_listen = config.replicate.and(config.ha_listen_address());
+    let mut listens = vec![("listen", &config.listen)];
+    listens.extend(ha_listen.as_ref().map(|at| ("ha-listen", at)));
+    listens.extend(config.metrics_listen.as_ref().map(|at| ("metrics-listen", at)));
+    check_ports(&listens, found);
+    if let Some(all) = config.advertise.as_ref().filter(|at| is_every_address(host_of(at))) {
+        found.problems.push(format!("advertise: {all} is no address that clients can dial"));
+    }
+    let advertised = config.advertise.as_ref().unwrap_or(&config.listen);
     if is_loopback(host_of(advertised)) && !replicas.iter().all(|to| is_loopback(host_of(to))) {
         found.warnings.push(format!("advertise: only this machine can reach {advertised}"));
     }
     let names = replicas.iter().map(|replica| ("namesrv", &**replica));
     unresolved(names.chain([("advertise", &**advertised)]).collect(), found).await;
+}
+
+/// Finds the listeners whose port an earlier one takes.
+fn check_ports(listens: &[(&str, &String)], found: &mut Verdict) {
+    for (n, (option, address)) in listens.iter().enumerate() {
+        let same = |(_, other): &&(&str, &String)| overlap(address, other);
+        if let Some((other, _)) = listens[..n].iter().find(same) {
+            found.problems.push(format!("{option}: {address} is taken by {other}"));
+        }
+    }
 }
 
 /// Would the second of two listeners find its port taken?

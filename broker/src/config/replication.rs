@@ -21,7 +21,7 @@ impl BrokerConfig {
     }
 
     /// Where it serves slaves. `None` means that there is no port after the one for clients.
-    pub(crate) fn ha_listen_address(&self) -> Option<String> {
+    pub fn ha_listen_address(&self) -> Option<String> {
         self.ha_listen.clone().or_else(|| {
             let (host, port) = self.listen.rsplit_once(':')?;
             let port = port.parse::<u16>().ok()?;

@@ -87,6 +87,11 @@ async fn what_is_left_open_hides_no_mistake_and_makes_none() {
     for (text, said) in [
         ("[namesrv]\ncluster-id = \"c\"\nheartbeat-interval = \"200ms\"\n", "heartbeat"),
         (&format!("{broker}retention = \"1h\"\n"), "retention"),
+        (&format!("{broker}advertise = \"0.0.0.0:10911\"\n"), "advertise: "),
+        (
+            &format!("{broker}replicate = \"sync\"\nmetrics-listen = \"0.0.0.0:10912\"\n"),
+            "is taken",
+        ),
         (&format!("{broker}name = \"my broker\"\n"), "`name`"),
     ] {
         let ended = run(["config", "check", &written(&dir, text)], &[]).await;
