@@ -76,8 +76,8 @@ pub(crate) struct NameCluster {
     /// for them, because a retry of the deletion would delete these too. This repeats what `TopicChanges` knows, for sends
     /// to read without its lock.
     pub(crate) being_deleted: TopicSet,
-    /// Topics whose deletion the name cluster listed as pending in its last answer. They take no message even after the
-    /// deletion, because this broker's next process, or the next master, would delete them again.
+    /// Topics whose deletion the name cluster listed as pending in its last answer. Sends to them are not stored even after
+    /// the local deletion, because a restarted broker or a new master would repeat it.
     pub(crate) listed_deletions: TopicSet,
     /// Why pending changes failed at the last catch-up, by topic. A failure that repeats is logged once.
     pub(crate) failed_changes: Mutex<BTreeMap<String, String>>,
@@ -196,7 +196,7 @@ impl NameCluster {
     ) -> PendingTopicChanges<'a> {
         let began = *asked_at.insert(Instant::now());
         let epoch = self.epoch();
-        // Rows for brokers that never come back stay for ever, so the whole table may be large.
+        // We ask only for this broker's rows, because those of retired brokers are never removed.
         let quoted = serde_json::Value::from(&*self.broker_name).to_string();
         let asked = self.client.kv_containing(PENDING_TOPICS, &quoted).await;
         let todo = |(topic, text): (String, String)| {

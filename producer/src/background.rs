@@ -25,7 +25,7 @@ const CONCURRENCY: usize = 64;
 
 impl Brokers {
     /// Sends heartbeats (code 34) to the masters until `stop`, and then unregisters the producer (35). Source: RocketMQ
-    /// `MQClientInstance.sendHeartbeatToAllBroker`; unlike there, a broker that enters a route does not wait for the interval.
+    /// `MQClientInstance.sendHeartbeatToAllBroker`; unlike there, a broker that is new in a route gets a heartbeat at once.
     pub(crate) async fn keep_registered(
         mut self,
         group: String,

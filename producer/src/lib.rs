@@ -53,7 +53,7 @@
 //!     Err(SendError::Unknown { cause, .. }) => println!("may have been stored: {cause}"),
 //! }
 //!
-//! // Messages with the same order key go to the same queue, in this order.
+//! // Messages with the same order key go to the same queue, while the topic's queues stay the same.
 //! for step in ["paid", "packed", "sent"] {
 //!     producer.send(&Message::new("orders", step).with_order_key("order-7")).await?;
 //! }

@@ -33,7 +33,7 @@ pub(crate) struct TopicState {
     /// The queues that were computed last, and the route table that they were computed from. The reference is weak, so
     /// that old tables are freed.
     computed: Mutex<(Weak<RouteTable>, Arc<TopicQueues>)>,
-    /// Whether its last route had an order configuration. Then it is not created elsewhere while its brokers are away.
+    /// Whether its last route had an order configuration. If so, sends never use the default topic's route.
     is_ordered: AtomicBool,
 }
 

@@ -42,7 +42,7 @@ pub(crate) const BATCH_MAX: usize = 256;
 /// The longest time that a batch waits for the previous one. It limits the delay from a slow network.
 const HOLD_MAX: Duration = Duration::from_millis(2);
 
-/// Replaces [`HOLD_MAX`] after a long command, and before one that was already waiting.
+/// Replaces [`HOLD_MAX`] if the last batch was a long command, or if one is waiting.
 const LONG_HOLD_MAX: Duration = Duration::from_secs(5);
 
 type Proposed<O> = Result<Applied<O>, ProposeError>;
@@ -78,7 +78,7 @@ pub enum ProposeError {
 
 impl<M: Machine> Replica<M> {
     /// Proposes a command. Returns when it is applied and published on this replica. If a term is given, the command enters
-    /// the log in that term or not at all. So no other leader can have changed the machine since it was read in that term.
+    /// the log in that term or not at all. So no other leader can write between a read in that term and this command.
     ///
     /// # Errors
     /// See [`ProposeError`]. If the deadline passes, the outcome is [`ProposeError::Unknown`].
@@ -200,7 +200,7 @@ pub(crate) async fn write_batches(core: Arc<Core>, mut waiting: mpsc::Receiver<P
         if !is_answered {
             core.spawn(answering);
         }
-        // Waiting long commands are overtaken only here, so that a stream of short ones cannot starve them.
+        // A waiting batch takes new commands only after a long one, so short commands cannot starve long ones.
         if is_long {
             batch.extend((batch.len()..BATCH_MAX).map_while(|_| waiting.try_recv().ok()));
         }

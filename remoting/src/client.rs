@@ -74,8 +74,7 @@ async fn dial_tcp(address: String) -> io::Result<(Box<dyn Stream>, SocketAddr)> 
 /// Sends requests to addresses. Clones share the connections, which close with the last clone.
 ///
 /// All requests to one address share one connection. After it has ended, the next request opens a new
-/// one. So does the next request after one that has timed out while nothing at all arrived, because the
-/// peer may be gone.
+/// one. The client also reconnects if a request times out and no byte has arrived meanwhile: the peer may be gone.
 #[derive(Clone)]
 pub struct Client {
     shared: Arc<ClientState>,

@@ -67,7 +67,7 @@ impl Service {
         Err(Refused::new(response::SERVICE_NOT_AVAILABLE, text))
     }
 
-    /// Waits until the name cluster has seen that this topic was deleted here, if it lists that deletion.
+    /// If the name cluster lists this topic's deletion as pending, waits until it is taken off that list.
     pub(super) async fn wait_until_deletion_is_confirmed(
         &self,
         topic: &str,

@@ -117,10 +117,10 @@ impl Service {
     }
 
     /// Finds the topic of a send if this broker does not know it, or does not know the queue: the name cluster may have
-    /// a newer state. If it has no such topic either, the topic is created, if that is allowed.
+    /// a newer state. If the route does not list this broker, the topic is created, if that is allowed.
     ///
-    /// The route may overwrite this broker's copy of the topic, or restore a topic that was deleted here. The broker
-    /// does either only if the name cluster had acknowledged the broker's own changes of it before the lookup.
+    /// The route may overwrite this broker's copy of the topic, or restore a topic that was deleted here. That is allowed
+    /// only if the name cluster acknowledged all local changes of the topic before the lookup.
     /// Otherwise the answer could be stale and undo those changes.
     async fn find_topic(&self, header: &SendHeader) -> Result<Topic, Refused> {
         let known = self.topics.get(&header.topic);
@@ -162,7 +162,7 @@ impl Service {
         };
         let changed = self.topics.change(&header.topic, decide).await;
         if changed.is_err() {
-            // Another send may be creating the topic, so its mark is removed only between two changes.
+            // Another send may be creating the topic, so `unconfirmed` is updated under the table's lock.
             let unmark = |table: &TopicTable| {
                 if !table.topics.contains_key(&header.topic) {
                     self.name_cluster.unconfirmed.remove(&header.topic);

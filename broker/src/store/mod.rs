@@ -147,7 +147,7 @@ impl Store {
         limit: usize,
     ) -> Result<AppendFuture, StoreError> {
         let total = self.pending_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;
-        // This subtracts the bytes again when it is dropped.
+        // Dropping `pending` subtracts the bytes again.
         let pending = PendingMessages { messages, bytes, total: self.pending_bytes.clone() };
         // A lone append may exceed the limit. Otherwise a large delayed message could block all later ones.
         if total > limit.max(bytes) {

@@ -184,7 +184,7 @@ impl Writer {
         })
     }
 
-    /// Returns whether these messages are too many, and whether files of a deleted topic still exist.
+    /// Returns whether `unwritten_max` would be exceeded, and whether files of a deleted topic still exist.
     fn look_for_room(&mut self, messages: usize) -> (bool, bool) {
         let queues = self.derived.queues.read();
         let (unwritten, has_deleted) = (queues.unwritten, !queues.deleted.is_empty());

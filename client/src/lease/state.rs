@@ -359,7 +359,7 @@ impl Lease {
     }
 
     fn renewed(&mut self, sent_at: Duration, ttl_ms: u64) {
-        // Heartbeats may have overtaken a registration.
+        // A later heartbeat may be answered already.
         let sent_at = self.held_until.map_or(sent_at, |until| sent_at.max(until - self.ttl));
         self.ttl = Duration::from_millis(ttl_ms.max(1));
         self.held_until = Some(sent_at + self.ttl);

@@ -21,8 +21,8 @@ pub(super) type PendingExpiry = watch::Receiver<()>;
 pub(super) struct LessorState {
     pub(super) leases: Leases,
     pub(super) brake: Brake,
-    /// Expiries that this replica has proposed and whose outcome it does not know yet. They outlast a change of term:
-    /// the lease is expiring for as long as the proposal may still reach a log.
+    /// Expiries that this replica has proposed and whose outcome it does not know yet. A new term keeps them, because a
+    /// lease must stay expiring until its proposal has returned.
     pub(super) pending: BTreeMap<(BrokerKey, Index), watch::Sender<()>>,
     /// The index of the tables with which the last scan has reconciled the leases.
     pub(super) reconciled_index: Option<Index>,

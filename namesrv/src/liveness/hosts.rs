@@ -46,7 +46,7 @@ impl NameService {
     }
 
     /// Before a callable broker registers over HTTP, this tells the leader that it is callable. The leader
-    /// then ignores the topics in its registration that were deleted while it was away.
+    /// then ignores listed topics that were deleted while the broker was away.
     pub(crate) async fn report_callable(self: &Arc<Self>, register: &Register, deadline: Instant) {
         if let Some(host) = self.callable_host(register) {
             let request = Request::CallableAt(register.key.clone(), host);

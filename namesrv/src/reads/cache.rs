@@ -1,4 +1,4 @@
-//! Keeps encoded routes, so that each is encoded at most once for each change and form. Bounded in bytes.
+//! Keeps encoded routes, so that a lookup rarely has to encode one. The cache is bounded in bytes.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::PoisonError;
@@ -93,7 +93,7 @@ impl RouteCache {
         Some((encoded.modified, encoded.get(form)?))
     }
 
-    /// Notes that the cached route is still current at index `applied`, if it was last changed at `modified`.
+    /// If the cached route has the version `modified`, marks it as current at index `applied`.
     fn set_checked(&self, topic: &str, modified: Index, applied: Index) {
         if let Some(encoded) = self.read().by_topic.get(topic)
             && encoded.modified == modified

@@ -76,7 +76,7 @@ pub(crate) struct RouteAnswers {
     /// Each topic's route as RocketMQ's JSON, in the order of the topics. `None` means that the topic does not exist.
     pub(crate) routes: Vec<Option<Bytes>>,
     /// The index of the last change of any of them. For a topic that does not exist, the index of its deletion is used.
-    /// If this replica remembers no deletion, the index below which it has forgotten deletions is used.
+    /// If no deletion is remembered, it is an index that no forgotten deletion exceeds.
     pub(crate) modified: Index,
     /// The index of the tables that they were read from.
     pub(crate) index: Index,

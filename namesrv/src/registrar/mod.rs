@@ -1,5 +1,6 @@
 //! Registrations. The leader compares each with what the broker registered last (docs/GUARANTEES.md,
-//! "Registrations"). It proposes only what differs, together with the *base*: the epoch and content digest that it
+//! "Registrations"). Within an epoch it proposes only what differs, together with the *base*: the epoch and content digest
+//! that it
 //! compared with. An unchanged registration writes no log entry and only renews the lease.
 
 use std::borrow::Cow;

@@ -3,7 +3,8 @@
 //! adds changes of membership to the history, and [`RouteTables::restore`] replaces the tables with a snapshot.
 //!
 //! Applying a command does not depend on time, randomness or the order of a hash map. So every replica comes to the same
-//! tables and the same outcome (docs/GUARANTEES.md, claims 2 and 9). A refused command changes nothing.
+//! tables and the same outcome (docs/GUARANTEES.md, claims 2 and 9). A refused command changes nothing. Only the times in
+//! the history, which no digest covers, may differ between replicas.
 
 use std::sync::Arc;
 
@@ -16,7 +17,7 @@ use super::planted;
 use super::row::Row;
 use super::tables::RouteTables;
 
-/// The rows that every command touches: registration, address, cluster, fence.
+/// For pacing, every command counts as this many rows: as many as a registration without topics changes.
 const ROWS_OF_A_COMMAND: usize = 4;
 
 impl RouteTables {

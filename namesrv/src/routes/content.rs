@@ -117,8 +117,8 @@ impl<'a> Difference<'a> {
         // RocketMQ 5.x, RouteInfoManager.registerBroker: with an unchanged data version, only unknown topics are taken.
         let known_stay =
             register.protocol == Protocol::Remoting && register.data_version == live.data_version;
-        // A topic that is deleted and created again as it was has the same hash. So if a broker registers something
-        // new, a listed topic whose queues were deleted counts as created again.
+        // A topic that is deleted and created again as it was has the same hash. So if the registration is new in any way,
+        // a listed topic counts as created again if the tables lack its queues.
         let may_return =
             |topic: &str| register.protocol == Protocol::Remoting && !has_its_queues(topic);
         let mut topics = Vec::new();

@@ -146,7 +146,7 @@ impl RouteTables {
         is_gone: impl Fn(&Name) -> bool + Send + Sync + 'static,
     ) -> EarlyTables {
         let mut tables = self.clone();
-        // The new digest is not known yet. With the former one, a repeat of the former content would seem unchanged.
+        // The new digest is not known yet. Keeping the old one would make the old content count as unchanged.
         tables.put_live(Registration { content_digest: 0, ..registration.clone() });
         let perm_mask = tables.queue_permissions(registration);
         let broker = tables.name(&registration.key.name);

@@ -25,8 +25,8 @@ use crate::log::{CallError, Role, removed};
 /// Do not change this text: replicas of different releases recognize the error by it.
 pub(super) const UNREADABLE_CALL: &str = "the forwarded call is wrong";
 
-/// The other replica's deadline is earlier than this one's by a tenth of the remaining time, and at most by this
-/// limit. So if it times out, its error arrives before this replica gives up.
+/// The other replica gets the remaining time minus a margin: a tenth of that time, but at most this value. So if it times
+/// out, its error arrives before this replica gives up.
 const REPLY_MARGIN_MAX: Duration = Duration::from_millis(100);
 
 impl NameService {
@@ -134,7 +134,7 @@ impl NameService {
         self.counters.forwarded.fetch_add(1, Ordering::Relaxed);
         let Envelope { remaining_ms, request } = decode(bytes)
             .map_err(|why| Unavailable::Refused(format!("{UNREADABLE_CALL}: {why}")))?;
-        // Vital calls need no permit: the sender and raft's limit for each peer bound them.
+        // Vital calls need no permit: the sender and raft's `CALLS_MAX` already limit them.
         let _permit = (!request.is_vital()).then(|| self.incoming_limit.acquire()).transpose()?;
         let asked = Duration::from_millis(remaining_ms);
         let deadline = Instant::now() + asked.min(self.config.timings.call_timeout_max);

@@ -72,7 +72,7 @@ pub(crate) struct Topics {
     client: Client,
     published: Arc<PublishedTables>,
     locks: KeyedLocks<Topic>,
-    /// Brokers' writes hold the read lock. A deletion takes the write lock, so it waits for them and blocks new ones.
+    /// Brokers' writes hold the read lock. A deletion takes and drops the write lock, to wait for those under way.
     broker_writes: RwLock<()>,
     /// For each broker that is being told of a change of a topic: whether the topic is accepted in its registrations.
     /// This takes precedence over the pending row.
@@ -121,7 +121,7 @@ impl Topics {
         register: &'r Register,
         can_receive_deletions: bool,
     ) -> Cow<'r, Register> {
-        // The registrations of a stock broker are merged. So a topic of an earlier one stays, unless it is named as gone.
+        // A stock broker's registration adds to its earlier ones. So an earlier topic stays unless `gone` lists it.
         let view = self.published.load();
         let merged = view.tables.registration(&register.key);
         let merged = merged.filter(|_| register.protocol == Protocol::Remoting);
@@ -187,7 +187,7 @@ impl Topics {
         can_receive_deletions: bool,
         lists: impl Fn(&str) -> bool,
     ) -> BTreeSet<Topic> {
-        // An override ends after its pending row is published. So the tables are loaded second, or both could be missed.
+        // An override is removed once its pending row is published. Reading the tables first could miss both.
         let overrides = self.overrides.lock();
         let (mut deleted, tables) = (BTreeSet::new(), &self.published.load().tables);
         for (topic, todos) in pending::listed(tables, &lists) {

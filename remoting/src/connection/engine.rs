@@ -40,8 +40,8 @@ const READ_MAX_BYTES: usize = 64 * 1024;
 const LINGER_MAX: Duration = Duration::from_secs(1);
 
 thread_local! {
-    /// The last command that this thread has received. Its memory is used for the next one, unless the handler took it. With
-    /// thousands of connections, memory that each one kept for itself would no longer be in the processor's cache.
+    /// The last command that this thread has received. Its memory is used for the next one, unless the handler took it. One
+    /// buffer per thread stays in the processor's cache; one for each of thousands of connections would not.
     static RECEIVED: Cell<Option<Box<RemotingCommand>>> = const { Cell::new(None) };
 }
 

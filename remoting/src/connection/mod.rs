@@ -120,7 +120,7 @@ pub struct ConnectionLimits {
     /// The maximum number of requests of the peer that are handled at once. Further requests are not read yet.
     #[default(256)]
     pub max_in_flight: usize,
-    /// If more bytes than this wait for the peer, nothing is answered, and reading pauses unless they are our own requests.
+    /// At this many unsent bytes, answers wait and reading pauses. Our own unsent requests do not pause reading.
     #[default(1024 * 1024)]
     pub max_unsent_bytes: usize,
     /// The maximum number of requests that we send before we have their responses. Further ones wait.

@@ -93,8 +93,8 @@ impl PendingCalls {
         }
     }
 
-    /// Tells all callers that the connection has ended, and whether their requests may have left. Of the
-    /// outbox `written_total` bytes have.
+    /// Tells all callers that the connection has ended, and whether their requests may have left. `written_total` bytes
+    /// were written.
     pub(super) fn fail(&mut self, written_total: u64) {
         for (_, call) in std::mem::take(&mut self.waiting) {
             let error = if call.start < written_total {
