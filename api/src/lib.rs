@@ -53,7 +53,7 @@ pub use problem::{Conflict, Problem};
 pub use registration::{
     ChangeTopic, DataVersion, Heartbeat, LEASE_TTL_MAX, LEASE_TTL_MIN, MissingBroker, Patch,
     Patched, PermissionChanged, Presence, PresenceHeld, PutTopic, Registered, Registration,
-    Renewed, TopicChanged, TopicConfig, TopicSettings, WritePermission,
+    Renewed, TopicChanged, TopicConfig, TopicSettings, WritePermission, is_address,
 };
 pub use route::{BrokerData, QueueData, Route, Routes};
 pub use todo::{PENDING_TOPICS, TopicPut, TopicTodo, TopicTodos};

@@ -13,6 +13,25 @@ pub const LEASE_TTL_MIN: Duration = Duration::from_millis(10);
 /// The longest ttl that a registration may ask for.
 pub const LEASE_TTL_MAX: Duration = Duration::from_secs(24 * 3600);
 
+/// Whether a broker can register this address: a DNS name, an IPv4 address or a bracketed IPv6 address, and a port.
+pub fn is_address(address: &str) -> bool {
+    let Some((host, port)) = address.rsplit_once(':') else { return false };
+    let is_port =
+        port.len() <= 5 && !port.starts_with('+') && matches!(port.parse::<u16>(), Ok(1..));
+    let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
+    let is_label = |label: &str| {
+        (1..=63).contains(&label.len())
+            && label.bytes().all(is_legal)
+            && label.trim_matches('-') == label
+    };
+    let is_host = match host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
+        Some(inner) => inner.parse::<std::net::Ipv6Addr>().is_ok(),
+        None => host.strip_suffix('.').unwrap_or(host).split('.').all(is_label),
+    };
+    // A DNS name has at most 253 bytes.
+    address.len() <= 253 + 6 && is_host && is_port
+}
+
 /// RocketMQ's `DataVersion`. The HTTP API stores and shows it, but orders writes by `seq`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]

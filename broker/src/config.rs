@@ -314,6 +314,7 @@ pub(crate) mod tests {
             ("--replicate=sync;--slave-reads;--stock-slaves", "slave-reads"),
             ("--replicate=sync;--leave-group", "leave-group"),
             ("--replicate=sync;--ha-advertise=0.0.0.0:1", "ha-advertise"),
+            ("--replicate=sync;--ha-advertise=h:0", "ha-advertise"),
             ("--replicate=sync;--slave-reads-behind=1GiB", "slave-reads-behind"),
             ("--id=1", "id"),
             ("--lease-ttl=9ms", "lease-ttl"),

@@ -65,7 +65,7 @@ impl BrokerConfig {
                 "cannot stand beside `stock-slaves`: a stock slave refuses pulls by default, and a \
                  consumer that was sent there would not come back",
             ),
-            _ if self.ha_advertise.as_deref().is_some_and(names_no_host) => {
+            _ if self.ha_advertise.as_deref().is_some_and(cannot_be_dialled) => {
                 error("ha-advertise", "must be an address at which slaves reach this broker")
             }
             _ if self.min_in_sync > MEMBERS_MAX => {
@@ -82,8 +82,9 @@ impl BrokerConfig {
     }
 }
 
-fn names_no_host(address: &str) -> bool {
-    address.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_unspecified())
+fn cannot_be_dialled(address: &str) -> bool {
+    !signpost_client::types::is_address(address)
+        || address.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_unspecified())
 }
 
 /// The memory of the machine, or of the container if that is less. `None` means that the system does not tell.

@@ -17,8 +17,6 @@ use crate::errors::{ServiceError, check_length, require_text};
 const NAME_BYTES_MAX: usize = 255;
 /// Longest name that can be registered over RocketMQ's protocol, in bytes.
 const REGISTERED_BYTES_MAX: usize = 512;
-/// Longest `host:port`, in bytes: a DNS name has at most 253.
-const ADDRESS_BYTES_MAX: usize = 253 + 6;
 /// Incarnations, seqs and epochs stay below 2^53, so that every JSON parser reads them exactly.
 pub(super) const EXACT_MAX: u64 = (1 << 53) - 1;
 
@@ -70,20 +68,7 @@ pub(super) fn kv_name(field: impl Display, name: &str) -> Checked {
 pub(super) fn address(field: impl Display, address: &str) -> Checked {
     let expected = "host:port with a DNS name, an IPv4 address or an IPv6 address in brackets, \
         and a port from 1 to 65535";
-    require(is_address(address), field, expected)
-}
-
-fn is_address(address: &str) -> bool {
-    let Some((host, port)) = address.rsplit_once(':') else { return false };
-    let is_port = port.len() <= 5 && matches!(number("port", port), Ok(1..=65_535));
-    let is_label = |label: &str| {
-        label.len() <= 63 && consists_of(label, b"-_") && label.trim_matches('-') == label
-    };
-    let is_host = match host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
-        Some(inner) => inner.parse::<std::net::Ipv6Addr>().is_ok(),
-        None => host.split('.').all(is_label),
-    };
-    address.len() <= ADDRESS_BYTES_MAX && is_host && is_port
+    require(signpost_api::is_address(address), field, expected)
 }
 
 /// A number from `min` to `max`.
@@ -188,12 +173,16 @@ mod tests {
 
     #[test]
     fn addresses_need_a_host_and_a_port() {
-        for good in
-            ["127.0.0.1:10911", "broker-a:1", "a_b.example.com:65535", "[::1]:10911", "[fe80::1]:9"]
-        {
+        for good in [
+            "127.0.0.1:10911",
+            "broker-a.svc.:1",
+            "a_b.example.com:65535",
+            "[::1]:10911",
+            "[fe80::1]:9",
+        ] {
             assert!(address("a", good).is_ok(), "{good}");
         }
-        let bad = ": a a: :1 a:0 a:65536 a:-1 a:+1 ::1:80 [::1] [::g]:1 [a]:1 a..b:1 -a:1 a-:1 http://a:1 a:1/ \
+        let bad = ": a a: :1 a:0 a:65536 a:-1 a:+1 ::1:80 [::1] [::g]:1 [a]:1 a..b:1 a..:1 .:1 -a:1 a-:1 http://a:1 a:1/ \
             a:00000080 é:1";
         for bad in bad.split(' ').chain(["", "a: 1", "a b:1", "a\n:1"]) {
             assert!(address("a", bad).is_err(), "{bad:?}");
