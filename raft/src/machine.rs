@@ -21,8 +21,9 @@ pub type Section = Vec<u8>;
 /// The sections of a snapshot that is being restored, in their order.
 pub type SectionIter<'a> = &'a mut dyn Iterator<Item = Section>;
 
-/// The size of the largest [`Section`].
-pub const SECTION_BYTES_MAX: usize = 8 * 1024 * 1024;
+/// The size of the largest [`Section`]: any record that the codec can encode, and its length. A machine that cannot be
+/// saved stops its replica, so this must not be less.
+pub const SECTION_BYTES_MAX: usize = crate::codec::RECORD_BYTES_MAX as usize + 4;
 
 /// How the leader schedules a command. Waiting commands enter the log in the order of these variants.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -78,8 +79,8 @@ pub trait Machine: Send + Sync + 'static {
     fn digest(&self) -> u128;
 
     /// Freezes the tables as they are now, and returns an iterator over their sections. This must be quick, because no
-    /// command is applied meanwhile. The iterator runs elsewhere and may take its time. A section must be below 8 MiB,
-    /// and should be below 64 KiB if the data allows it.
+    /// command is applied meanwhile. The iterator runs elsewhere and may take its time. A section must not exceed
+    /// [`SECTION_BYTES_MAX`], and should be below 64 KiB if the data allows it.
     fn freeze(&self) -> Box<dyn Iterator<Item = Section> + Send>;
 
     /// Replaces the tables by the tables in `sections`, which are those of log index `index`.

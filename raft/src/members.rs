@@ -27,6 +27,9 @@ use crate::types::{LogId, Peer, StoredMembership};
 /// A replica that lags more entries behind is not promoted, and is not given the leadership.
 const LAG_MAX: u64 = 1_000;
 
+/// All members must fit into one record of the disk, or no snapshot can be saved. Each has about 64 bytes beside its addresses.
+const MEMBERS_BYTES_MAX: usize = 12 * 1024;
+
 /// How long a replica may take to say who it is, or to answer a ping.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -97,6 +100,14 @@ impl RunningReplica {
             return refused(format!("replica {} answers at {address}, not {id}", info.id));
         }
         let peer = peer_at(&address, &info);
+        let bytes = |of: &Peer| of.peer.len() + of.http.len() + of.remoting.len() + 64;
+        let others =
+            members.iter().filter(|other| other.id != id).map(|other| bytes(&peer_of(other)));
+        if others.sum::<usize>() + bytes(&peer) > MEMBERS_BYTES_MAX {
+            return refused(
+                "the members would be too many, or their addresses too long: remove some first",
+            );
+        }
         if let Some(member) = member {
             if !self.core.is_member(member, &info) {
                 return number_used();

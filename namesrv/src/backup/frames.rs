@@ -8,6 +8,7 @@
 use std::io::{self, Read};
 
 use ring::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
+use signpost_raft::machine::SECTION_BYTES_MAX;
 
 use super::BackupError;
 
@@ -15,9 +16,6 @@ const MAGIC: &[u8; 16] = b"SIGNPOST BACKUP\n";
 
 /// The format that this release writes and reads.
 const FORMAT: u32 = 1;
-
-/// The largest section that a machine may have.
-const FRAME_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 /// The file with these frames, none of which is empty, piece by piece.
 pub(super) fn encode(frames: impl Iterator<Item = Vec<u8>>) -> impl Iterator<Item = Vec<u8>> {
@@ -63,7 +61,7 @@ impl<R: Read> FrameReader<R> {
     pub(super) fn next_frame(&mut self) -> Result<Option<Vec<u8>>, BackupError> {
         let damaged = BackupError::Damaged { from: self.position };
         let length = u32::from_le_bytes(self.array()?) as usize;
-        if length > FRAME_BYTES_MAX {
+        if length > SECTION_BYTES_MAX {
             return Err(damaged);
         }
         let mut content = vec![0; length];

@@ -12,13 +12,10 @@ use super::problem::{Excerpt, HttpResult};
 use super::request::{ApiRequest, BrokerPath, CallerRequest, broker_key};
 use crate::answers::{Heartbeat, Registered, milliseconds};
 use crate::config::{Limits, NodeConfig};
-use crate::routes::Registration;
 use crate::routes::command::{
     BrokerKey, Claim, DataVersion, Patch, Protocol, QueueConfig, Register, Unregister,
 };
-
-/// The maximum number of filter servers that one broker may register.
-const FILTER_SERVERS_MAX: usize = 64;
+use crate::routes::{FILTER_SERVERS_MAX, Registration};
 
 /// The default seq for a write that has an incarnation but no seq.
 const FIRST_SEQ: u64 = 1;

@@ -1,7 +1,6 @@
 //! Registrations. The leader compares each with what the broker registered last (docs/GUARANTEES.md,
 //! "Registrations"). Within an epoch it proposes only what differs, together with the *base*: the epoch and content digest
-//! that it
-//! compared with. An unchanged registration writes no log entry and only renews the lease.
+//! that it compared with. An unchanged registration writes no log entry and only renews the lease.
 
 use std::borrow::Cow;
 use std::time::Duration;
@@ -15,6 +14,7 @@ use crate::alarms::NAME_IN_TWO_CLUSTERS;
 use crate::answers::{Compared, Heartbeat, Patched, Registered, Renewed};
 use crate::errors::{ServiceError, Unavailable, require};
 use crate::log::{Applied, Round, unexpected};
+use crate::routes::BROKER_IDS_MAX;
 use crate::routes::admission::Admission;
 use crate::routes::command::{
     BrokerKey, Claim, Patch, Refusal, Register, RouteCommand, RouteOutcome,
@@ -160,7 +160,7 @@ impl NameService {
         Err(Unavailable::Contended.into())
     }
 
-    /// Checks the ttl and the number of topics against the leader's limits, and that no base is set. The endpoints have
+    /// Checks the ttl and the numbers of topics and ids against the leader's limits, and that no base is set. The endpoints have
     /// checked everything else.
     fn check_registration(&self, register: &Register) -> Result<(), ServiceError> {
         let ttl = Duration::from_millis(register.lease_ttl_ms);
@@ -169,6 +169,10 @@ impl NameService {
         require(fits, "leaseTtlMs", format_args!("between {min} and {max} ms"))?;
         let max = self.config.limits.topics_per_registration;
         require(register.topics.len() <= max, "topics", format_args!("at most {max} topics"))?;
+        let (view, BrokerKey { name, id, .. }) = (self.published.load(), &register.key);
+        let ids = view.tables.broker(name).map(|row| &row.addresses);
+        let fits = ids.is_none_or(|ids| ids.len() < BROKER_IDS_MAX || ids.contains_key(id));
+        require(fits, "brokerId", format_args!("at most {BROKER_IDS_MAX} ids of one broker name"))?;
         require(register.base.is_none(), "base", "no value: only the leader sets it")
     }
 

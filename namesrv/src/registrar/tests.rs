@@ -37,6 +37,20 @@ async fn a_retry_renews_the_lease_and_needs_a_quorum() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_broker_name_has_no_more_ids_than_fit_into_a_snapshot_s_record() {
+    let scene = Scene::new();
+    let with_id = |id| {
+        let key = BrokerKey { id, ..master("a") };
+        Register { key, address: format!("host-{id}:1"), ..registration("a", 1, &[]) }
+    };
+    for id in (0..1024).chain([7]) {
+        scene.register(with_id(id)).await.expect("registered");
+    }
+    let refused = scene.register(with_id(1024)).await.expect_err("one too many");
+    assert_eq!(refused.wire().field, Some("brokerId"));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_higher_seq_always_writes_what_differs_and_a_lower_one_writes_nothing() {
     let scene = Scene::new();
     let first = scene.register(registration("a", 1, &["A", "B", "C"])).await.expect("registered");

@@ -53,7 +53,9 @@ pub(crate) use self::events::{Action, span};
 pub(crate) use self::history::Event;
 pub use self::kv::{KV_NAME_BYTES_MAX, KV_VALUE_BYTES_MAX};
 pub(crate) use self::route::BrokerData;
-pub(crate) use self::row::{BrokerRow, Drain, Name, Registration, Slot};
+pub(crate) use self::row::{
+    BROKER_IDS_MAX, BrokerRow, Drain, FILTER_SERVERS_MAX, Name, Registration, Slot,
+};
 pub(crate) use self::tables::KnownBrokers;
 pub use self::tables::RouteTables;
 

@@ -76,6 +76,11 @@ pub struct BrokerRow {
     pub modified: Index,
 }
 
+/// The most ids of one broker name, and the most filter servers of one broker. Every row needs such limits: one that does
+/// not fit into a record of 64 MiB would stop all replicas.
+pub(crate) const BROKER_IDS_MAX: usize = 1_024;
+pub(crate) const FILTER_SERVERS_MAX: usize = 64;
+
 /// One live broker, in `brokerLiveTable`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Registration {

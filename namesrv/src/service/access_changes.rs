@@ -20,6 +20,8 @@ use crate::routes::command::RouteCommand;
 const PATIENCE: Duration = Duration::from_secs(2);
 /// The longest name of a credential, an AccessKey or a certificate, in bytes.
 const NAME_BYTES_MAX: usize = 255;
+/// All secrets of a credential are in one row, and a row must fit into a record.
+const SECRET_BYTES_MAX: usize = 1024;
 const CREDENTIALS_MAX: usize = 10_000;
 /// How many proofs, and how many patterns of broker names, a credential may have.
 const PARTS_MAX: usize = 100;
@@ -83,7 +85,8 @@ impl NameService {
         let check_key = |credential: &str, access_key: &str, sealed| {
             require_text("accessKey", access_key, NAME_BYTES_MAX)?;
             let secret = self.access.secrets.decrypt_new(credential, access_key, sealed)?;
-            require(!secret.expose().is_empty(), "secretKey", "at least one character")?;
+            let fits = (1..=SECRET_BYTES_MAX).contains(&secret.expose().len());
+            require(fits, "secretKey", format_args!("1 to {SECRET_BYTES_MAX} bytes"))?;
             Ok::<_, ServiceError>(secret)
         };
         match change {

@@ -122,6 +122,16 @@ async fn the_last_proof_that_a_credential_may_have_can_be_added_again() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_secret_is_short_enough_for_all_of_a_credential_s_proofs_to_fit_into_a_row() {
+    let api = TestApi::secured().await;
+    for (bytes, status) in [(1025, 400), (1024, 200)] {
+        let key = format!(r#"{{"accessKey":"new","secretKey":"{}"}}"#, "x".repeat(bytes));
+        let add = format!(r#"POST /v1/access/credentials/reader/proofs {{"signingKey":{key}}}"#);
+        assert_eq!(api.request(&add).token().send().await.status, status, "{bytes}");
+    }
+}
+
 #[tokio::test]
 async fn a_revoked_token_is_refused_on_an_open_connection() {
     let served = serving_api(TestApi::enforced().await, PortSecurity::Plain).await;

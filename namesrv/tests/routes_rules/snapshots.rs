@@ -60,6 +60,17 @@ fn sections_are_bounded() {
     assert!(sizes.iter().all(|size| *size <= 48 * 1024), "{sizes:?}");
 }
 
+/// The first release accepted such a registration.
+#[test]
+fn a_row_of_many_megabytes_is_restored() {
+    let mut log = Log::default();
+    log.begin(&Register { filter_servers: Some(vec!["x".repeat(9 << 20)]), ..broker("a", 0, &[]) });
+    assert_eq!(
+        restore(log.tables.sections().collect()).expect("read").digest(),
+        log.tables.digest()
+    );
+}
+
 #[test]
 fn a_frozen_snapshot_does_not_see_later_commands() {
     let mut log = full();
@@ -76,7 +87,7 @@ fn a_damaged_snapshot_is_refused_and_leaves_the_tables_alone() {
         ("nothing", vec![]),
         ("no head", good[1..].to_vec()),
         ("twice", [good.clone(), good.clone()].concat()),
-        ("too large", vec![vec![0; 9 * 1024 * 1024]]),
+        ("too large", vec![vec![0; 65 << 20]]),
         ("cut length", vec![vec![1, 2]]),
         ("huge length", vec![vec![255, 255, 255, 255, 0]]),
     ];

@@ -75,6 +75,19 @@ async fn members_can_be_changed_right_after_an_election() {
     nodes[1].until("4 is gone", |status| !status.includes(4)).await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_member_whose_addresses_would_not_fit_into_a_snapshot_is_refused() {
+    let (cluster, nodes) = Cluster::patient([1]).simulated().await;
+    let (mut config, listener, address) = cluster.joining(2);
+    config.http_advertise = format!("{}:1", "x".repeat(13_000));
+    let _new = cluster.open(config, SimulatedDisk::new(2), listener).await.expect("it starts");
+    let added = leader(&nodes).await.replica.add_learner(2, address, soon()).await;
+    assert!(
+        matches!(&added, Err(MemberError::Refused(why)) if why.contains("too many")),
+        "{added:?}"
+    );
+}
+
 /// The leader has found the number unused. While it waits for the new replica's answer, another leader uses the number.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_change_is_refused_if_the_members_have_changed_since_it_was_checked() {

@@ -10,12 +10,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use signpost_api::{LEASE_TTL_MAX, LEASE_TTL_MIN};
 use signpost_remoting::body::{BodyError, RegisterBody, TopicConfig, TopicQueueMappingInfo};
+use signpost_remoting::message::QUEUES_MAX;
 use signpost_remoting::namesrv::RegisterBrokerHeader;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::answers::milliseconds;
 use crate::config::NodeConfig;
 use crate::errors::{ServiceError, require_text};
+use crate::routes::FILTER_SERVERS_MAX;
 use crate::routes::command::{
     BrokerKey, DataVersion, Protocol, QueueConfig, QueueMapping, Register,
 };
@@ -58,14 +60,26 @@ pub(super) fn register_of(
     if !header.ha_server_addr.is_empty() {
         check_address("haServerAddr", &header.ha_server_addr)?;
     }
-    let RegisterBody { mut topics, data_version, filter_servers, mut mapping_infos, .. } = body;
+    let RegisterBody { mut topics, data_version, mut filter_servers, mut mapping_infos, .. } = body;
+    let warn = |what: &str, left_out: usize| {
+        if left_out > 0 {
+            tracing::warn!(broker = %key.name, left_out, "{what} were left out");
+        }
+    };
     let listed = topics.len();
     topics.retain(|topic, _| require_text("topic", topic, TOPIC_BYTES_MAX).is_ok());
-    if topics.len() < listed {
-        let left_out = listed - topics.len();
-        tracing::warn!(broker = %key.name, left_out, "topics with unusable names were left out");
-    }
+    warn("topics with unusable names", listed - topics.len());
+    // A mapping is one row, and so are all filter servers. A replica of the first release stops at a row above 8 MiB.
     mapping_infos.retain(|topic, _| topics.get(topic).is_some());
+    let listed = mapping_infos.len();
+    mapping_infos.retain(|_, info| is_bounded(info));
+    warn("mappings of static topics that are too large", listed - mapping_infos.len());
+    if let Some(servers) = &mut filter_servers {
+        let listed = servers.len();
+        servers.retain(|server| server.len() <= ADDRESS_BYTES_MAX);
+        servers.truncate(FILTER_SERVERS_MAX);
+        warn("filter servers that are too many or too long", listed - servers.len());
+    }
     Ok(Register {
         key,
         protocol: Protocol::Remoting,
@@ -102,6 +116,12 @@ fn queues_of(config: &TopicConfig) -> QueueConfig {
         sys_flag: number(config.topic_sys_flag),
         order: config.order,
     }
+}
+
+fn is_bounded(info: &TopicQueueMappingInfo) -> bool {
+    let names = [info.bname.len(), info.scope.len(), info.topic.len()];
+    names.iter().all(|bytes| *bytes <= TOPIC_BYTES_MAX)
+        && info.curr_id_map.len() <= QUEUES_MAX as usize
 }
 
 fn mapping_of(info: TopicQueueMappingInfo) -> QueueMapping {
@@ -238,6 +258,24 @@ mod tests {
         assert_eq!((queues.read_queues, queues.write_queues, queues.perm), (0, 16, 7));
         assert!(register.mappings.is_empty(), "a mapping without its topic");
         assert_eq!((register.protocol, register.claim), (Protocol::Remoting, None));
+    }
+
+    /// Each becomes one record of a snapshot.
+    #[test]
+    fn filter_servers_and_mappings_are_bounded() {
+        let long = TopicQueueMappingInfo { scope: "x".repeat(513), ..Default::default() };
+        let curr_id_map = (0..=65_535).map(|id| (id, id)).collect();
+        let many = TopicQueueMappingInfo { curr_id_map, ..Default::default() };
+        let mappings = [("long", long), ("many", many), ("usual", Default::default())];
+        let body = RegisterBody {
+            topics: mappings.iter().map(|(of, _)| (of.to_string(), Default::default())).collect(),
+            mapping_infos: mappings.map(|(of, info)| (of.to_owned(), info)).into(),
+            filter_servers: Some([vec!["x".repeat(513)], vec!["h:1".into(); 65]].concat()),
+            ..RegisterBody::default()
+        };
+        let register = convert(&stock().header, body).expect("taken");
+        assert_eq!(register.filter_servers, Some(vec!["h:1".into(); 64]));
+        assert_eq!(register.mappings.keys().collect::<Vec<_>>(), ["usual"]);
     }
 
     #[test]

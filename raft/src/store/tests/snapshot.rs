@@ -188,7 +188,7 @@ async fn sections_of_every_size_survive_the_cutting() {
         sizes.iter().map(|bytes| (0..*bytes).map(|at| (at * 7) as u8).collect()).collect();
     let data = store.snapshots.build(sections.clone().into_iter(), 0).await.expect("built");
     assert!(data.read(|read| sections.into_iter().eq(read)).expect("all of it"));
-    let too_large = std::iter::once(vec![0; 9 << 20]);
+    let too_large = std::iter::once(vec![0; 65 << 20]);
     assert!(store.snapshots.build(too_large, 0).await.is_err());
 }
 
