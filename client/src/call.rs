@@ -105,7 +105,8 @@ impl Shared {
         let never = deadline + Duration::from_secs(1);
         let mut in_flight = FuturesUnordered::new();
         let mut tried: Vec<usize> = Vec::new();
-        let mut rounds = 0;
+        let (mut rounds, mut silent_rounds) = (0, 0);
+        let (mut was_silent, mut was_refused) = (false, false);
         let mut launch_at = begun;
         let mut pause: Option<Duration> = None;
         let mut failures = Failures::new();
@@ -115,7 +116,7 @@ impl Shared {
                 let next = self.replicas.lock().next(now, &tried);
                 if let Some(endpoint) = next {
                     tried.push(endpoint.number);
-                    let until = self.attempt_deadline(request, now, deadline);
+                    let until = self.attempt_deadline(request, silent_rounds, now, deadline);
                     in_flight.push(self.attempt(request, endpoint, until));
                     let hedge = request.kind == RequestKind::Read && request.wait.is_zero();
                     launch_at = if hedge { now + self.options.hedge_after } else { never };
@@ -128,6 +129,8 @@ impl Shared {
                     let backoff = self.jitter.backoff(rounds, MIN_PAUSE, cap);
                     launch_at = now + backoff.max(pause.take().unwrap_or_default());
                     rounds += 1;
+                    silent_rounds += u32::from(was_silent && !was_refused);
+                    (was_silent, was_refused) = (false, false);
                 } else {
                     launch_at = never;
                 }
@@ -142,6 +145,8 @@ impl Shared {
                     Verdict::Done(raw) => return Ok(raw),
                     Verdict::Stop(error) => return Err(failures.stopped(error)),
                     Verdict::Retry { cause, maybe_done, pause: asked } => {
+                        was_silent |= matches!(cause, Cause::NoAnswer(_));
+                        was_refused |= matches!(cause, Cause::Refused { .. });
                         match Instant::now() < deadline {
                             true => failures.add(cause, maybe_done),
                             false => failures.add_cut_short(cause, maybe_done),
@@ -167,17 +172,22 @@ impl Shared {
 
     /// An attempt at a write that must not be repeated may use all the remaining time. Other attempts get the
     /// attempt timeout, and as much again for each [`BODY_BYTES_PER_ATTEMPT_TIMEOUT`], because a large body takes longer to
-    /// be sent and logged.
-    fn attempt_deadline(&self, request: &Request, now: Instant, deadline: Instant) -> Instant {
-        match request.kind {
-            RequestKind::Once => deadline,
-            RequestKind::Read | RequestKind::Idempotent => {
-                let times = 1 + request.body.len() / BODY_BYTES_PER_ATTEMPT_TIMEOUT;
-                let times = u32::try_from(times).unwrap_or(u32::MAX);
-                let patience = self.options.attempt_timeout.saturating_mul(times);
-                deadline.min(now + request.wait + patience)
-            }
-        }
+    /// be sent and logged. A read's time doubles with each round in which no replica answered, because its answer
+    /// may be large.
+    fn attempt_deadline(
+        &self,
+        request: &Request,
+        silent_rounds: u32,
+        now: Instant,
+        deadline: Instant,
+    ) -> Instant {
+        let times = match request.kind {
+            RequestKind::Once => return deadline,
+            RequestKind::Read => 1 << silent_rounds.min(6),
+            RequestKind::Idempotent => 1 + request.body.len() / BODY_BYTES_PER_ATTEMPT_TIMEOUT,
+        };
+        let times = u32::try_from(times).unwrap_or(u32::MAX);
+        deadline.min(now + request.wait + self.options.attempt_timeout.saturating_mul(times))
     }
 
     /// Sends the request to this replica once, and judges the answer.

@@ -15,7 +15,7 @@ pub struct Options {
     /// A call with all its attempts.
     #[default(Duration::from_secs(3))]
     pub call_timeout: Duration,
-    /// One attempt at one replica.
+    /// One attempt at one replica. For a read it doubles each time that no replica has answered.
     #[default(Duration::from_secs(1))]
     pub attempt_timeout: Duration,
     /// How long an attempt waits for a new connection. One that is made later serves the next attempt.

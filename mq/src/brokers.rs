@@ -84,7 +84,7 @@ impl Brokers {
         more_time: Duration,
         expected: &[i32],
     ) -> Result<RemotingCommand, Error> {
-        match self.client.invoke(address, request, self.timeout + more_time).await {
+        match self.client.invoke_patiently(address, request, self.timeout + more_time).await {
             Ok(answer) if expected.contains(&answer.code) => Ok(answer),
             Ok(RemotingCommand { code, remark, .. }) => {
                 let remark = remark.unwrap_or_default();

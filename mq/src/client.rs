@@ -31,7 +31,7 @@ pub struct Options {
     pub token: Option<Secret>,
     /// Signs all requests in RocketMQ's protocol: those to brokers, and to a `namesrvAddr`.
     pub signing_key: Option<Arc<SigningKey>>,
-    /// How long one request may take.
+    /// How long one request may take. It begins again if 64 KiB have arrived on the connection meanwhile, up to ten times.
     #[default(Duration::from_secs(5))]
     pub timeout: Duration,
     /// How often routes are read anew from a `namesrvAddr`. The HTTP API tells changes at once.

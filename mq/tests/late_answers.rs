@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use futures_util::FutureExt as _;
-use signpost_mq::{Client, Options, PullConsumer};
+use signpost_mq::{Client, Options, PullConsumer, StartFrom};
 use signpost_remoting::message::StoredMessage;
 use signpost_remoting::pull::PullResponse;
 use signpost_remoting::send::SendHeader;
 use signpost_remoting::{RemotingCommand, Reply, request, response};
 use signpost_testkit::name_cluster::FakeCluster;
 use signpost_testkit::requests::answer_with;
-use signpost_testkit::wait::PATIENCE;
+use signpost_testkit::wait::{PATIENCE, until};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -241,4 +241,73 @@ async fn a_dead_letter_that_is_sent_as_a_copy_names_its_topic() {
     let copy = timeout(PATIENCE, sent.recv()).await.unwrap().unwrap();
     let properties = SendHeader::decode(copy.code, &copy.ext).unwrap().properties;
     assert!(properties.contains("RETRY_TOPIC\u{1}t\u{2}"), "{properties:?}");
+}
+
+/// The pull of the message before the offset takes twice the timeout, as behind other answers on a slow link.
+#[tokio::test]
+async fn a_request_waits_for_as_long_as_answers_keep_arriving() {
+    let (tell, mut pulls) = tokio::sync::mpsc::unbounded_channel();
+    let (address, _port) =
+        answer_with(move |connection, asked| match asked.ext.get("queueOffset") {
+            Some("0") => {
+                let connection = connection.clone();
+                Reply::later(async move {
+                    for _ in 0..20 {
+                        connection
+                            .try_notify(RemotingCommand::request(-1).with_body(vec![0; 64 << 10]));
+                        sleep(Duration::from_millis(50)).await;
+                    }
+                    the_message()
+                })
+            }
+            Some(at) => tell.send(at.to_owned()).map_or(Reply::Nothing, |()| Reply::Nothing),
+            None => Reply::Now(answer(response::SUCCESS, 1)),
+        })
+        .await;
+    let names = FakeCluster::new(1);
+    names.put_route("t", &[("a", &address)]);
+    let names = names.client(Default::default()).with_timeout(Duration::from_millis(500));
+    let mq = Client::of_cluster(names, Default::default(), None);
+    let builder = || mq.consumer("g").subscribe("t", "*").broadcast(None);
+    let _consumer = until("it starts", || builder().start_from(StartFrom::Last).start()).await;
+    assert_eq!(timeout(PATIENCE, pulls.recv()).await, Ok(Some("1".to_owned())));
+}
+
+/// The embedded broker refuses the lock of a deleted topic's queue, and the group's progress is deleted with the topic.
+#[tokio::test]
+async fn an_ordered_consumer_reads_a_topic_that_was_created_again_from_its_start() {
+    let (has_pulled, is_created) = (CancellationToken::new(), CancellationToken::new());
+    let (tell, mut codes) = tokio::sync::mpsc::unbounded_channel();
+    let (address, _port) = answer_with(move |connection, asked| {
+        let mut locked = r#"{"brokerName":"a","queueId":0,"topic":"t"}"#;
+        match asked.code {
+            request::PULL_MESSAGE if has_pulled.is_cancelled() => return Reply::Nothing,
+            request::PULL_MESSAGE => {
+                has_pulled.cancel();
+                connection.close();
+            }
+            request::LOCK_BATCH_MQ if has_pulled.is_cancelled() && !is_created.is_cancelled() => {
+                locked = ""
+            }
+            request::QUERY_CONSUMER_OFFSET => {
+                return Reply::Now(answer(response::QUERY_NOT_FOUND, 0));
+            }
+            code => drop(tell.send(code)),
+        }
+        if locked.is_empty() {
+            is_created.cancel();
+        }
+        let body = format!(r#"{{"consumerIdList":["c"],"lockOKMQSet":[{locked}]}}"#);
+        Reply::Now(answer(response::SUCCESS, 0).with_body(body))
+    })
+    .await;
+    let names = FakeCluster::new(1);
+    let mut route = signpost_testkit::name_cluster::route(&[("a", &address)]);
+    route.queue_datas[0].read_queue_nums = 1;
+    names.state().tables.put_route("t", Some(route));
+    let mq = Client::of_cluster(names.client(Default::default()), Default::default(), None);
+    let consumer = mq.consumer("g").subscribe("t", "*").client_id("c").ordered();
+    let _consumer = consumer.start_from(StartFrom::Last).start().await.unwrap();
+    let asks_for_the_start = async { while codes.recv().await != Some(request::GET_MIN_OFFSET) {} };
+    timeout(PATIENCE, asks_for_the_start).await.unwrap();
 }

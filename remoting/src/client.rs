@@ -5,7 +5,7 @@ mod dial_tls;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -128,10 +128,40 @@ impl Client {
         if let Err(error) = &answered
             && matches!(error.cause(), Cause::TimedOut)
             && connection.received_bytes() == received_before
+            && Instant::now() >= deadline
         {
             self.shared.forget(address, connection.id());
         }
         answered
+    }
+
+    /// Like [`Client::invoke`], for a response that may be large, or may wait behind large ones. The `timeout` begins
+    /// again if 64 KiB have arrived on the connection meanwhile, for ten timeouts in all. Otherwise a slow link would
+    /// carry only responses that nobody waits for any more.
+    pub async fn invoke_patiently(
+        &self,
+        address: &str,
+        mut command: RemotingCommand,
+        timeout: Duration,
+    ) -> Result<RemotingCommand, InvokeError> {
+        self.sign(&mut command);
+        let mut deadline = Instant::now() + timeout;
+        let connection = self.connection(address, deadline).await?;
+        let mut response = pin!(connection.invoke(command, deadline + 9 * timeout));
+        loop {
+            let received_before = connection.received_bytes();
+            if let Ok(answered) = timeout_at(deadline, &mut response).await {
+                return answered;
+            }
+            let received = connection.received_bytes() - received_before;
+            if received == 0 {
+                self.shared.forget(address, connection.id());
+            }
+            if received < 64 * 1024 {
+                return Err(InvokeError::Unknown(Cause::TimedOut));
+            }
+            deadline += timeout;
+        }
     }
 
     /// Sends a one-way request. Ok means that it is in the connection's queue.

@@ -244,7 +244,7 @@ impl QueueReader {
         let Some(address) = address else {
             return Err(Failure::failed(format!("broker {broker} has no master to read from")));
         };
-        let why = match self.brokers.invoke(address, command, TIMEOUT).await {
+        let why = match self.brokers.invoke_patiently(address, command, TIMEOUT).await {
             Ok(answer) if expected.contains(&answer.code) => match read(answer) {
                 Ok(value) => return Ok(value),
                 Err(problem) => format!("an answer that cannot be read: {problem}"),

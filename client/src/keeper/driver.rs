@@ -16,6 +16,8 @@ use crate::types::{Conflict, Heartbeat};
 
 /// How long a registration may take. It may be large, and one of many after a failover.
 const REGISTER_TIMEOUT: Duration = Duration::from_secs(10);
+/// Each topic adds this, so that the largest registration has the minute that a replica allows.
+const REGISTER_TIMEOUT_PER_TOPIC: Duration = Duration::from_micros(250);
 /// A heartbeat always has at least this time.
 const MIN_HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(100);
 /// No registration has this epoch, because the first log entry is the cluster's bootstrap.
@@ -226,7 +228,9 @@ async fn perform(
 ) -> CallResult<Reply> {
     match outgoing {
         Outgoing::Register { registration, takeover } => {
-            let client = client.with_timeout(REGISTER_TIMEOUT);
+            let topics = u32::try_from(registration.topics.len()).unwrap_or(u32::MAX);
+            let client =
+                client.with_timeout(REGISTER_TIMEOUT + REGISTER_TIMEOUT_PER_TOPIC * topics);
             let mut answer = client.register(broker, registration, *takeover).await;
             let is_elsewhere =
                 |error: &CallError| error.conflict() == Some(Conflict::LiveElsewhere);

@@ -337,3 +337,18 @@ async fn a_new_disk_whose_clock_is_behind_gets_the_identity_once_nobody_alive_ho
     assert_eq!(live().incarnation, Some(1_001));
     assert_eq!(*disk.0.lock(), [1_001]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_large_registration_gets_more_time() {
+    let fake = FakeCluster::new(1);
+    let body = r#"{"epoch":2,"index":2,"leaseTtlMs":120000}"#.to_owned();
+    let slow = Scripted { body, delay: Duration::from_secs(11), ..Scripted::status(200) };
+    fake.script(0, vec![slow; 100]);
+    let topics = (0..20_000).map(|n| (format!("topic-{n}"), TopicConfig::default())).collect();
+    let registration = Registration { address: "h:1".into(), topics, ..Registration::default() };
+    let options = LeaseOptions { incarnation: 1, takeover: false, seed: Some(1) };
+    let keeper =
+        LeaseKeeper::start(fake.client(Options::default()), broker(), registration, options);
+    sleep(Duration::from_secs(12)).await;
+    assert_eq!(keeper.status().borrow().epoch, Some(2));
+}

@@ -153,3 +153,20 @@ async fn a_404_that_no_replica_wrote_is_not_an_absent_topic() {
     let error = client.route("t", ReadMode::Linearizable).await.unwrap_err();
     assert_eq!(error.problem().map(|p| p.detail.as_str()), Some("nginx"));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_read_whose_answer_takes_long_gets_more_time_in_each_round() {
+    let fake = FakeCluster::new(1);
+    let (body, delay) = (r#"{"index":1,"topics":[]}"#.to_owned(), Duration::from_secs(3));
+    fake.script(0, vec![Scripted { body, delay, ..Scripted::status(200) }; 100]);
+    let client = fake.client(Options::default()).with_timeout(Duration::from_secs(10));
+    client.topics(ReadMode::Local).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_read_does_not_wait_longer_for_a_frozen_replica_while_the_others_refuse() {
+    let fake = cluster_with_route(2);
+    fake.set_mode(0, Mode::Hung);
+    fake.script(1, vec![Scripted::problem(503, r#","reason":"no-leader""#); 2]);
+    fake.client(Options::default()).route("t", ReadMode::Linearizable).await.unwrap();
+}

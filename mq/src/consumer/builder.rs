@@ -107,7 +107,8 @@ impl ConsumerBuilder {
     }
 
     /// Where to begin in a queue in which the group has no progress. Default: [`StartFrom::First`]. With
-    /// [`StartFrom::Last`], queues that appear while the consumer runs are still read from their first message.
+    /// [`StartFrom::Last`], queues that appear while the consumer runs are still read from their first message, except by a
+    /// pull consumer.
     pub fn start_from(mut self, start: StartFrom) -> Self {
         self.settings.start_from = start;
         self

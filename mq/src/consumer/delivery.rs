@@ -63,7 +63,7 @@ impl Delivery {
     }
 
     /// The same with one of the broker's delay levels: by default 1 is 1 s, 2 is 5 s, and 18 is 2 h. With 0 the broker
-    /// chooses.
+    /// chooses. A consumer that retries the message itself ignores the level.
     pub fn retry_at_level(mut self, level: u8) {
         self.fail(level.into());
     }

@@ -68,7 +68,7 @@ pub(super) struct Marks {
     /// The latest one at the last check. Those that were read since may already belong to a new topic.
     checked: Mark,
     latest: Mark,
-    /// The connection of the last check. A log loses its end only when its broker is restarted or replaced.
+    /// The connection of the last check. A broker's connections close when its log loses its end.
     connection: u64,
     checked_at: Instant,
 }

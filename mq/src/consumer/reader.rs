@@ -201,7 +201,9 @@ async fn begin(held: &Arc<HeldQueue>, request: &RequestToken) -> Result<(), Erro
         (Some(stored), _) => stored,
         (None, true) => 0,
         (None, false) => {
-            let offset = held.calls()?.offset_of(held.start_from).await?;
+            // If the queue was read before, its progress is gone, for example because its topic was created again.
+            let place = held.with(|state| state.end).map_or(held.start_from, |_| StartFrom::First);
+            let offset = held.calls()?.offset_of(place).await?;
             // Otherwise the next holder would begin at a later "last", and skip what lies between.
             if !held.shared.settings.is_pull {
                 held.store(offset).await?;
@@ -210,8 +212,8 @@ async fn begin(held: &Arc<HeldQueue>, request: &RequestToken) -> Result<(), Erro
         }
     };
     let end = held.calls()?.offset_of(StartFrom::Last).await?;
-    held.with(|state| state.end = Some(end));
     held.apply(request, |state| {
+        state.end = Some(end);
         if !state.has_offset || offset > state.window.progress() {
             state.window.restart(offset);
         }

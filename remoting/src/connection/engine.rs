@@ -17,8 +17,8 @@ use bytes::BytesMut;
 use futures_util::future::{self, BoxFuture, FutureExt as _, Join};
 use futures_util::stream::{FuturesUnordered, Stream};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
-use tokio::sync::{mpsc, oneshot};
-use tokio::time::timeout;
+use tokio::sync::mpsc;
+use tokio::time::{Instant, timeout};
 use tokio_util::codec::Decoder;
 use tokio_util::io::poll_read_buf;
 
@@ -320,9 +320,12 @@ impl<Io: AsyncRead + AsyncWrite + Unpin> Engine<Io> {
         self.last_answer_code = Some(code);
     }
 
-    fn send(&mut self, Outgoing { mut command, reply }: Outgoing) {
-        if reply.as_ref().is_some_and(oneshot::Sender::is_closed) {
-            return; // The caller has given up, and nothing has been sent.
+    fn send(&mut self, Outgoing { mut command, half_time, mut reply }: Outgoing) {
+        // On a saturated link the oldest request is always about to time out. Sending it would make all of them fail.
+        let is_late = !self.outbox.is_empty() && half_time.is_some_and(|at| at < Instant::now());
+        if let Some(reply) = reply.take_if(|reply| is_late || reply.is_closed()) {
+            let _ = reply.send(Err(InvokeError::NotSent(Cause::TimedOut)));
+            return;
         }
         command.opaque = self.calls.next_opaque();
         let start = self.outbox.written_total + self.outbox.bytes.len() as u64;

@@ -168,6 +168,8 @@ pub(crate) struct Stop {
 /// A request that a caller wants to send.
 struct Outgoing {
     command: RemotingCommand,
+    /// When half of the caller's time is over. None for one-way requests.
+    half_time: Option<Instant>,
     /// None for one-way requests.
     reply: Option<oneshot::Sender<Result<RemotingCommand, InvokeError>>>,
 }
@@ -242,18 +244,19 @@ impl Connection {
     }
 
     /// Sends a request and waits for its response. The error says whether the request may have been carried
-    /// out.
+    /// out. A request that is still queued behind others after half of its time is not sent.
     pub async fn invoke(
         &self,
         command: RemotingCommand,
         deadline: Instant,
     ) -> Result<RemotingCommand, InvokeError> {
+        let half_time = Some(deadline - deadline.duration_since(Instant::now()) / 2);
         let _place = timeout_at(deadline, self.0.calls.acquire())
             .await
             .map_err(|_| InvokeError::NotSent(Cause::TimedOut))?
             .map_err(|_| InvokeError::NotSent(Cause::Closed))?;
         let (reply, response) = oneshot::channel();
-        self.enqueue(Outgoing { command, reply: Some(reply) }, deadline).await?;
+        self.enqueue(Outgoing { command, half_time, reply: Some(reply) }, deadline).await?;
         match timeout_at(deadline, response).await {
             Ok(Ok(answered)) => answered,
             Ok(Err(_engine_gone)) => Err(InvokeError::Unknown(Cause::Closed)),
@@ -268,13 +271,13 @@ impl Connection {
         deadline: Instant,
     ) -> Result<(), InvokeError> {
         command.mark_oneway();
-        self.enqueue(Outgoing { command, reply: None }, deadline).await
+        self.enqueue(Outgoing { command, half_time: None, reply: None }, deadline).await
     }
 
     /// Sends a one-way request if there is room in the connection's queue. Returns whether there was.
     pub fn try_notify(&self, mut command: RemotingCommand) -> bool {
         command.mark_oneway();
-        self.0.outgoing.try_send(Outgoing { command, reply: None }).is_ok()
+        self.0.outgoing.try_send(Outgoing { command, half_time: None, reply: None }).is_ok()
     }
 
     async fn enqueue(&self, outgoing: Outgoing, deadline: Instant) -> Result<(), InvokeError> {

@@ -212,3 +212,25 @@ async fn a_closed_client_closes_its_connections_and_refuses_calls() {
     let (called, ()) = join(call, async { client.close() }).await;
     assert!(matches!(called, Err(InvokeError::NotSent(Cause::Closed))), "{called:?}");
 }
+
+/// The link carries 100 requests a second, and 125 are offered.
+#[tokio::test(start_paused = true)]
+async fn most_requests_succeed_while_more_are_offered_than_the_link_carries() {
+    let (net, mut arrivals) = Net::new();
+    let client = net.client();
+    tokio::spawn(async move {
+        let mut wire = Wire::accept(&mut arrivals).await;
+        while let Some(asked) = wire.receive().await {
+            wire.answer(&asked, "").await;
+            sleep(SECOND / 100).await;
+        }
+    });
+    let large = request(1, 0).with_body(vec![0; 64 << 10]);
+    let call = async |number: u32| {
+        sleep(number * SECOND / 125).await;
+        client.invoke(BROKER, large.clone(), SECOND).await
+    };
+    let last_second = join_all((0..1250).map(call)).await.split_off(1125);
+    assert!(last_second.iter().filter(|outcome| outcome.is_ok()).count() >= 95);
+    assert!(last_second.into_iter().filter_map(Result::err).all(|error| error.is_definite()));
+}
