@@ -51,10 +51,16 @@ impl ProducerState {
         to: &Destination,
         request: RemotingCommand,
         number: u32,
-        until: Instant,
+        mut until: Instant,
     ) -> Result<Vec<Sent>, Cause> {
-        let timeout = until.saturating_duration_since(Instant::now());
         let broker = &to.queue.broker_name;
+        // Once the request has left, no attempt may follow a timeout. So only connecting must leave time for one.
+        if !self.config.retry_unknown {
+            let connected = self.brokers.client.connection(&to.address, until).await;
+            connected.map_err(|error| Cause::Transport { broker: broker.clone(), error })?;
+            until = outgoing.deadline;
+        }
+        let timeout = until.saturating_duration_since(Instant::now());
         if outgoing.mode == CommunicationMode::OneWay {
             self.brokers.notify(broker, &to.address, request, timeout).await?;
             return Ok(Vec::new());

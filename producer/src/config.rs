@@ -45,7 +45,8 @@ pub struct ProducerConfig {
     pub send_timeout: Duration,
     /// How long one attempt may take if another may follow (RocketMQ `sendMsgMaxTimeoutPerRequest`, which by default
     /// sets no limit). A broker that hangs costs no more than this, but one that is only slower may store the message once
-    /// for each attempt. The last attempt has all the time that is left.
+    /// for each attempt. The last attempt has all the time that is left. Without [`Self::retry_unknown`] it limits only
+    /// connecting.
     #[default(Duration::from_secs(1))]
     pub attempt_timeout: Duration,
     /// Attempts after the first (RocketMQ `retryTimesWhenSendFailed`). From the third retry on, each waits 10 ms.

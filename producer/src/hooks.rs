@@ -77,7 +77,8 @@ impl SendContext<'_> {
         &self.properties
     }
 
-    /// Adds a property to this attempt, such as the id of a trace. It has no effect after the attempt.
+    /// Adds a property to this attempt, such as the id of a trace. It has no effect after the attempt. The embedded broker
+    /// does not store it with the messages of a batch.
     ///
     /// # Errors
     /// The name or the value is not allowed, or RocketMQ itself uses this name.

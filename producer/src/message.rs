@@ -36,7 +36,8 @@ pub struct Message {
     /// Keys, by which the message can be searched. They must not contain spaces, which separate them.
     pub keys: Vec<String>,
     /// Messages of one topic with the same order key go to the same queue, while the topic's writable queues stay the same.
-    /// To keep their order, wait for each send before you begin the next; see [`ByKey`](crate::ByKey).
+    /// To keep their order, wait for each send's answer before you begin the next, and use no one-way sends; see
+    /// [`ByKey`](crate::ByKey).
     pub order_key: Option<String>,
     /// The delay after which consumers get the message. On a stock broker the levels 1 to 18 are 1 s, 5 s, 10 s, 30 s,
     /// 1 to 10 min, 20 min, 30 min, 1 h and 2 h, and higher levels count as 18.

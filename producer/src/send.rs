@@ -12,7 +12,7 @@
 //! a sync send has one attempt. Any other message is retried at another broker, if there is one.
 //! With `retry_not_store_ok`, a message without a fixed queue is also retried if it was stored, but its flush or
 //! replication was not confirmed. If nothing was stored and little time remains, the producer reports the failure
-//! instead of retrying (`RETRY_TIME_MIN`).
+//! instead of retrying (`ATTEMPT_TIME_MIN`).
 //!
 //! When a stock producer retries an async send at another broker, the request header keeps the queue id and the broker
 //! name of the first attempt. This producer writes a new header, with the queue id and the broker name of the retry.

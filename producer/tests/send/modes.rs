@@ -52,8 +52,8 @@ async fn a_send_that_would_get_its_turn_just_before_its_deadline_surely_fails() 
     let begun = std::time::Instant::now();
     let _first = stage.producer.send_async(&message("first")).await.unwrap();
     tokio::time::sleep(Duration::from_millis(20)).await;
-    let has_time_left = begun.elapsed() > Duration::from_millis(200);
-    assert!(stage.send("second").await.unwrap_err().is_definite() || has_time_left);
+    let has_stalled = begun.elapsed() > Duration::from_millis(200);
+    assert!(stage.send("second").await.unwrap_err().is_definite() || has_stalled);
 }
 
 #[tokio::test]

@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use signpost_producer::{Cause, Message, Producer, ProducerConfig, SendError, SendStatus};
 use signpost_remoting::message::properties;
 use signpost_testkit::name_cluster::FakeCluster;
-use signpost_testkit::wait::until_true;
+use signpost_testkit::wait::{PATIENCE, until_true};
 
 use crate::broker::Mode;
 use crate::{config, message, stage, stage_with};
@@ -86,6 +86,19 @@ async fn an_outcome_that_is_not_known_says_so_even_when_a_later_attempt_surely_f
             assert_eq!(stage.brokers[0].stored().len(), 1, "it was stored: not sent again");
         }
     }
+}
+
+#[tokio::test]
+async fn without_retries_of_unknown_outcomes_the_first_attempt_has_all_the_time() {
+    let (send_timeout, attempt_timeout) = (PATIENCE, Duration::from_millis(100));
+    let config = ProducerConfig { retry_unknown: false, send_timeout, attempt_timeout, ..config() };
+    let stage = stage_with(&[Mode::Slow], config).await;
+    let answer = async {
+        until_true("it is stored", || !stage.brokers[0].stored().is_empty()).await;
+        tokio::time::sleep(2 * attempt_timeout).await;
+        stage.brokers[0].set(Mode::Up);
+    };
+    tokio::join!(stage.send("x"), answer).0.expect("sent");
 }
 
 #[tokio::test]
