@@ -262,6 +262,7 @@ fn open(
         held,
         schedule,
         metrics: Metrics::new(now_ms),
+        connections: Default::default(),
         waiting_bytes: Arc::new(Semaphore::new(config.pending_max.min(Semaphore::MAX_PERMITS))),
         reads: ConcurrencyLimit::new(config.reads_at_once as usize, config.reads_max),
         store_host: ([0, 0, 0, 0], 0).into(),

@@ -18,7 +18,7 @@ use signpost_client::types::{PENDING_TOPICS, TopicTodo, TopicTodos};
 use signpost_client::{Client, LeaseStatus, ReadMode};
 use signpost_remoting::body::QueueRef;
 use signpost_remoting::message::QUEUES_MAX;
-use signpost_remoting::{perm, response};
+use signpost_remoting::response;
 use tokio::sync::{Mutex as AsyncMutex, MutexGuard, watch};
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -144,8 +144,7 @@ impl NameCluster {
         RouteAnswer::OnThisBroker(Topic {
             read_queue_nums: ours.read_queue_nums,
             write_queue_nums: ours.write_queue_nums,
-            // With any other bit, the name cluster would refuse this broker's whole registration.
-            perm: ours.perm & (perm::READ | perm::WRITE | perm::INHERIT),
+            perm: ours.perm,
             topic_sys_flag: ours.topic_sys_flag,
             order: false,
         })
@@ -236,6 +235,12 @@ impl NameCluster {
             && (self.cut_off_in.load(Ordering::Acquire) != epoch || self.holds_lease())
     }
 
+    /// Forgets what held only in an earlier mastership. As a slave, this broker may have lost topics that it had created.
+    pub(crate) fn begin_mastership(&self, has_topic: impl Fn(&str) -> bool) {
+        self.cut_off_in.store(NEVER, Ordering::Release);
+        self.unconfirmed.change(|topics| topics.retain(|topic| has_topic(topic)));
+    }
+
     /// Whether this broker is registered, and its lease has not run out.
     pub(crate) fn holds_lease(&self) -> bool {
         self.lease.borrow().held_until.is_some_and(|until| Instant::now() < until)
@@ -302,6 +307,8 @@ impl TopicSet {
 
 #[cfg(test)]
 mod tests {
+    use signpost_testkit::name_cluster::{FakeCluster, Mode};
+
     use super::*;
 
     #[test]
@@ -316,5 +323,18 @@ mod tests {
         assert!(!set.has("T") && set.has("U"));
         set.remove("U");
         assert_eq!(set.count.load(Ordering::Acquire), 0);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_new_mastership_forgets_lost_topics_and_that_the_name_cluster_was_away() {
+        let fake = FakeCluster::new(1);
+        fake.set_mode(0, Mode::Dead);
+        let names = NameCluster::new(&fake.client(Default::default()), "a");
+        names.caught_up(names.fetch_pending_changes(names.catching_up.lock().await).await);
+        assert!(!names.may_have_missed_changes());
+        names.unconfirmed.change(|topics| *topics = ["kept", "lost"].map(String::from).into());
+        names.begin_mastership(|topic| topic == "kept");
+        assert!(names.may_have_missed_changes());
+        assert!(names.unconfirmed.has("kept") && !names.unconfirmed.has("lost"));
     }
 }

@@ -160,6 +160,8 @@ impl Schedule {
             (Some(then), _) if is_before(then) => by_wall_clock(then),
             // An earlier release stored it, and used the wall clock.
             (_, 0) => by_wall_clock(self.started),
+            // This process stored it, also if the log was cut below the end that it had at the start.
+            (Some(_), since_ms) => since_ms,
             // The clock may have lost the last minute before a reboot.
             (_, since_ms) if is_before(self.started) => since_ms.min(self.started.clock_ms),
             (_, since_ms) => since_ms,
@@ -386,5 +388,7 @@ mod tests {
         for (stored_ms, left) in [(49_600, 600), (50_000, 1000), (60_000, 1000), (1, 0)] {
             assert_eq!(due(0, stored_ms, 20), left);
         }
+        schedule.take_over(10);
+        assert_eq!(due(opened + 70, 0, 20), 1070, "the log was cut below its end at the start");
     }
 }

@@ -1,6 +1,7 @@
 //! [`Service`]: the state of a running broker, from which it answers requests. The folder `requests` holds a file for
 //! each kind of request.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
@@ -53,6 +54,8 @@ pub(crate) struct Service {
     pub(crate) topic_changes: AsyncMutex<TopicChanges>,
     pub(crate) groups: Groups,
     pub(crate) offsets: Arc<Offsets>,
+    /// All connections of clients, by their ids.
+    pub(crate) connections: Mutex<BTreeMap<u64, Connection>>,
     pub(crate) clients: Mutex<Clients<Connection>>,
     pub(crate) locks: Mutex<QueueLocks>,
     pub(crate) held: Arc<HeldPulls>,

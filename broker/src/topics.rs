@@ -11,7 +11,9 @@ use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use serde::{Deserialize, Serialize};
 use signpost_client::TopicChange;
 use signpost_client::types::TopicConfig;
-use signpost_remoting::message::{DEFAULT_TOPIC, REGISTRATION_TOPICS_MAX, RETRY_PREFIX};
+use signpost_remoting::message::{
+    DEFAULT_TOPIC, QUEUES_MAX, REGISTRATION_TOPICS_MAX, RETRY_PREFIX,
+};
 use signpost_remoting::perm;
 use signpost_remoting::send::TOPIC_LIMIT;
 use tokio::sync::mpsc;
@@ -53,10 +55,16 @@ impl From<TopicConfig> for Topic {
     }
 }
 
+/// A topic from a route or a stock master may exceed the limits of the HTTP API, which would refuse the whole registration.
 impl From<&Topic> for TopicConfig {
     fn from(topic: &Topic) -> Self {
-        let Topic { read_queue_nums, write_queue_nums, perm, topic_sys_flag, order } = *topic;
-        Self { read_queue_nums, write_queue_nums, perm, topic_sys_flag, order }
+        Self {
+            read_queue_nums: topic.read_queue_nums.min(QUEUES_MAX),
+            write_queue_nums: topic.write_queue_nums.min(QUEUES_MAX),
+            perm: topic.perm & (perm::READ | perm::WRITE | perm::INHERIT),
+            topic_sys_flag: topic.topic_sys_flag & i32::MAX.cast_unsigned(),
+            order: topic.order,
+        }
     }
 }
 

@@ -15,6 +15,7 @@ use itertools::Itertools as _;
 use signpost_client::ReadMode;
 use signpost_local::proxy::Proxy;
 use signpost_remoting::{Client, ClientOptions, DialTls, RemotingCommand, request, response};
+use signpost_testkit::name_cluster::FakeCluster;
 use signpost_testkit::requests::command;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::sleep;
@@ -23,6 +24,7 @@ use crate::support::calls::{
     ask, client, done, fetch, messages, offset_request, refusal, update_topic,
 };
 use crate::support::cluster::{Cluster, Settings};
+use crate::support::consumers::program::gets;
 use crate::support::group::{Member, NAME, TOPIC, equal_logs, insist, led_by, send};
 use crate::support::patient::{STEP_WITHIN, until, until_seen};
 use crate::support::security::Certificates;
@@ -291,4 +293,33 @@ async fn a_pair_works_with_tls_alone_and_enforced_access_control() {
     serves(&client, slave.address, TOPIC, &["secret"]).await;
     cluster.access("revoke a").await.ok();
     slave.process().says("refuses this member's heartbeats").await;
+}
+
+/// The consumer's route is stale, so it stays at the former master, which cuts its log and goes on as a slave.
+#[tokio::test]
+async fn a_consumer_notices_that_a_running_broker_has_replaced_its_messages() {
+    let (mut cluster, client) = (Cluster::upgraded(Settings::calm()).await, client());
+    let [mut master, mut slave] = [(); 2].map(|()| Member::prepare(&mut cluster));
+    let link = Proxy::start(&[master.ha]).await;
+    master.start(&format!("--replicate async --ha-advertise {}", link.address));
+    led_by(&cluster, master.address, 1).await;
+    slave.start("--replicate async");
+    led_by(&cluster, master.address, 2).await;
+    once(&client, master.address, send(TOPIC, "", "both")).await;
+    serves(&client, slave.address, TOPIC, &["both"]).await;
+    let stale = FakeCluster::new(1);
+    stale.put_route(TOPIC, &[(NAME, &master.address.to_string())]);
+    let mq =
+        signpost_mq::Client::of_cluster(stale.client(Default::default()), Default::default(), None);
+    let consumer = mq.consumer("g").subscribe(TOPIC, "*").broadcast(None);
+    let mut consumer = consumer.commit_interval(10 * STEP_WITHIN).start().await.unwrap();
+    gets(&mut consumer, &["both"]).await;
+    link.cut();
+    once(&client, master.address, send(TOPIC, "", "lost")).await;
+    gets(&mut consumer, &["lost"]).await;
+    cluster.signpost(&format!("groups elect {NAME} --member 2 --force")).await.ok();
+    led_by(&cluster, slave.address, 2).await;
+    once(&client, slave.address, send(TOPIC, "", "first")).await;
+    once(&client, slave.address, send(TOPIC, "", "second")).await;
+    gets(&mut consumer, &["first", "second"]).await;
 }

@@ -122,6 +122,8 @@ impl<'a> MasterLink<'a> {
             let why = if end.is_some() { "does not have" } else { "has removed as old" };
             tracing::warn!(at = end, bytes = cut, "cut the part of the log that the master {why}");
             self.replication.truncated_bytes.fetch_add(cut, Ordering::Relaxed);
+            // A consumer checks on a new connection whether the messages that it has read were replaced.
+            self.service.connections.lock().values().for_each(|connection| connection.close());
         }
         let forgotten = self.service.deletions.forget_from(end.unwrap_or(0)).await;
         forgotten.map_err(|refused| io::Error::other(refused.remark))

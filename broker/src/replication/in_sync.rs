@@ -178,6 +178,9 @@ impl InSync {
             self.asked.clone_from(&wanted);
             return Some(Wish::Set(self.epoch, wanted));
         }
+        if self.waited_for().all(|id| self.keeps_up(id, now)) {
+            self.trouble = None;
+        }
         // Only a new epoch ends the wait for a doubtful slave. An asynchronous master does not wait.
         let mut doubtful = self.doubtful.difference(&self.agreed).filter(|_| self.rules.is_sync);
         doubtful.any(|id| !self.keeps_up(*id, now)).then_some(Wish::Election)

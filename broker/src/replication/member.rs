@@ -161,6 +161,7 @@ impl Member {
         let (log, incarnation) = (log.map_err(io::Error::other)?, incarnation?);
         replication.note_log_epoch(log.epochs.last());
         service.schedule.take_over(log.end);
+        service.name_cluster.begin_mastership(|topic| service.topics.get(topic).is_some());
         let is_sync = config.waits_for_slaves();
         let rules = Rules { is_sync, min: config.min_in_sync, lag_max: config.slave_lag_max };
         let mastership =

@@ -121,7 +121,12 @@ impl Handler for Requests {
         }
     }
 
+    fn connected(&self, connection: &Connection) {
+        self.0.connections.lock().insert(connection.id(), connection.clone());
+    }
+
     fn closed(&self, connection: &Connection, reason: &CloseReason) {
+        self.0.connections.lock().remove(&connection.id());
         tracing::debug!(peer = %connection.peer(), %reason, "client gone");
         let changed = self.0.clients.lock().closed(connection.id());
         membership::notify(&self.0, changed);

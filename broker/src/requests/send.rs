@@ -268,7 +268,11 @@ impl Service {
         let mut messages = Vec::with_capacity(inner.len());
         for message in inner {
             self.check_properties(&header, &message.properties, is_batch)?;
-            let text = self.stored_properties(&message.properties, is_batch);
+            let mut text = self.stored_properties(&message.properties, is_batch);
+            // This may be the copy of a batch's message. If it were refused, its consumer could never pass the message.
+            if text.len() > MAX_PROPERTIES_BYTES && is_retry(&header) {
+                text = self.stored_properties(&message.properties, true);
+            }
             if text.len() > MAX_PROPERTIES_BYTES {
                 let (bytes, limit) = (text.len(), MAX_PROPERTIES_BYTES);
                 let text = format!("the properties have {bytes} bytes, the limit is {limit}");

@@ -14,8 +14,8 @@ const MARK_BODY_BYTES: usize = 28;
 /// Size of a commit mark's record.
 pub(super) const MARK_BYTES: usize = FIXED_BYTES + MARK_BODY_BYTES + COMMIT_MARK_TOPIC.len();
 
-/// The size at which a record of ends is complete. It may exceed this by one entry.
-const ENDS_BYTES: usize = 64 * 1024;
+/// The size at which a record of ends is complete. It may exceed this by one entry, and must fit into the smallest segment.
+const ENDS_BYTES: usize = 60 * 1024;
 
 /// Topic, id and next offset of a queue.
 pub(super) type QueueEnd = (String, i32, i64);
@@ -141,6 +141,10 @@ mod tests {
         let all: Vec<QueueEnd> = (0..5000).map(end).collect();
         let records = ends(&all);
         assert!(records.len() > 1);
+        assert!(
+            records.iter().all(|one| one.encoded_bytes() + 1024 < 64 * 1024),
+            "any segment has room"
+        );
         let read = records.iter().flat_map(|record| match kind(record) {
             Kind::Ends(ends) => ends,
             other => panic!("{other:?}"),

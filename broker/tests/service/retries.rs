@@ -167,6 +167,15 @@ async fn what_fails_comes_again_until_it_becomes_a_dead_letter() {
 }
 
 #[tokio::test]
+async fn the_copy_of_a_batch_s_message_with_full_properties_becomes_a_dead_letter() {
+    let stage = Stage::start(&[]).await;
+    let mut header = header_with("%RETRY%g", 0, "fill", &"x".repeat(32_700));
+    (header.reconsume_times, header.max_reconsume_times) = (1, Some(0));
+    assert_code(&stage.producer().ask(send(&header, "full")).await, 0);
+    assert_eq!(stage.consumer(&["%DLQ%g"]).await.first("%DLQ%g", 0, 0).await.body, "full");
+}
+
+#[tokio::test]
 async fn a_client_may_send_the_retry_itself() {
     let stage = Stage::start(&[SHORT]).await;
     let (producer, consumer) = (stage.producer(), stage.consumer(&["%RETRY%g", "%DLQ%g"]).await);

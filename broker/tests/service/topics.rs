@@ -372,11 +372,12 @@ async fn requests_and_pending_changes_have_the_limits_of_the_name_cluster() {
         let fields = [&topic_fields("V", "1", "6")[..], &[("topicSysFlag", flag)]].concat();
         assert_eq!(operator.call(17, &fields).await.code, response::SYSTEM_ERROR, "{flag}");
     }
-    // Port 9876 accepts RocketMQ's priority bit, and a registration over HTTP does not.
-    stage.names.set_route("W", &route(1, 14));
+    // Port 9876 accepts more queues and RocketMQ's priority bit, and a registration over HTTP does not.
+    stage.names.set_route("W", &route(70_000, 14));
     operator.store("W", 0, &["x"]).await;
     stage.names.until("the topic is registered", |tables| tables.topics().contains_key("W")).await;
-    assert_eq!(stage.names.tables().topics()["W"].perm, 6);
+    let registered = stage.names.tables().topics()["W"].clone();
+    assert_eq!((registered.perm, registered.write_queue_nums), (6, 65_535));
     let put = r#"put\":{\"index\":5,\"queues\":{\"readQueueNums\":65536}}"#;
     stage.names.tables().pending_topics = Some(DELETE_T.replace(r#"delete\":5"#, put));
     until_polled_twice(&stage).await;

@@ -143,6 +143,18 @@ fn a_slave_that_lags_counts_until_the_name_cluster_has_agreed() {
 }
 
 #[test]
+fn a_failed_request_is_forgotten_when_the_slave_has_caught_up() {
+    let (mut master, now) = (pair(rules(1)), Duration::ZERO);
+    master.disconnected(2, 7);
+    master.wish(now);
+    master.not_agreed("no quorum", false, now);
+    master.connected(2, 8, false, 10, now);
+    assert_eq!(master.wish(now), None);
+    master.disconnected(2, 8);
+    assert_eq!(master.refusal(now), None, "sends wait for the next request");
+}
+
+#[test]
 fn the_set_is_never_made_smaller_than_the_minimum() {
     let mut master = pair(rules(2));
     assert_eq!(master.refusal(Duration::ZERO), None);
