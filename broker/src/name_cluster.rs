@@ -142,8 +142,8 @@ impl NameCluster {
         let ours = route.queue_datas.into_iter().find(|data| data.broker_name == self.broker_name);
         let Some(ours) = ours else { return RouteAnswer::NotOnThisBroker };
         RouteAnswer::OnThisBroker(Topic {
-            read_queue_nums: ours.read_queue_nums,
-            write_queue_nums: ours.write_queue_nums,
+            read_queue_nums: ours.read_queue_nums.min(QUEUES_MAX),
+            write_queue_nums: ours.write_queue_nums.min(QUEUES_MAX),
             perm: ours.perm,
             topic_sys_flag: ours.topic_sys_flag,
             order: false,

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use signpost_remoting::body::DataVersion;
+use signpost_remoting::message::QUEUES_MAX;
 
 use crate::attributes::Attributes;
 use crate::topics::Topic;
@@ -25,14 +26,14 @@ pub(crate) struct ListedTopic {
     /// RocketMQ 4 lists none.
     attributes: Option<Attributes>,
     order: bool,
-    perm: u32,
-    read_queue_nums: u32,
+    perm: i32,
+    read_queue_nums: i32,
     #[serde(skip_deserializing)]
     topic_filter_type: &'static str,
     #[serde(skip_deserializing)]
     topic_name: String,
-    topic_sys_flag: u32,
-    write_queue_nums: u32,
+    topic_sys_flag: i32,
+    write_queue_nums: i32,
 }
 
 impl ListedTopic {
@@ -40,18 +41,35 @@ impl ListedTopic {
         Self {
             attributes: Some(attributes),
             order: topic.order,
-            perm: topic.perm,
-            read_queue_nums: topic.read_queue_nums,
+            perm: topic.perm.cast_signed(),
+            read_queue_nums: topic.read_queue_nums.cast_signed(),
             topic_filter_type: "SINGLE_TAG",
             topic_name: name.to_owned(),
-            topic_sys_flag: topic.topic_sys_flag,
-            write_queue_nums: topic.write_queue_nums,
+            topic_sys_flag: topic.topic_sys_flag.cast_signed(),
+            write_queue_nums: topic.write_queue_nums.cast_signed(),
         }
     }
 
+    /// A stock broker stores any number. A negative one counts as 0, as at the name cluster.
     pub(crate) fn into_parts(self) -> (Topic, Attributes) {
-        let Self { read_queue_nums, write_queue_nums, perm, topic_sys_flag, order, .. } = self;
-        let topic = Topic { read_queue_nums, write_queue_nums, perm, topic_sys_flag, order };
+        let unsigned = |number: i32| u32::try_from(number).unwrap_or(0);
+        let topic = Topic {
+            read_queue_nums: unsigned(self.read_queue_nums).min(QUEUES_MAX),
+            write_queue_nums: unsigned(self.write_queue_nums).min(QUEUES_MAX),
+            perm: unsigned(self.perm),
+            topic_sys_flag: unsigned(self.topic_sys_flag),
+            order: self.order,
+        };
         (topic, self.attributes.unwrap_or_default())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_stock_master_s_odd_numbers_are_read_within_our_limits() {
+        let odd = r#"{"order":false,"perm":6,"readQueueNums":-1,"topicSysFlag":0,"writeQueueNums":2000000000}"#;
+        let (topic, _) = serde_json::from_str::<super::ListedTopic>(odd).unwrap().into_parts();
+        assert_eq!((topic.read_queue_nums, topic.write_queue_nums), (0, 65_535));
     }
 }

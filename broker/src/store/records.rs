@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::{Buf, Bytes};
 use parking_lot::Mutex;
 use rustix::io::Errno;
-use signpost_remoting::message::{FIXED_BYTES, StoredMessage, body_crc, sys_flag};
+use signpost_remoting::message::{FIXED_BYTES, MAGIC_V1, StoredMessage, body_crc, sys_flag};
 
 use super::derived::Derived;
 use super::queues::Entry;
@@ -26,11 +26,14 @@ const UNREADABLE_MAX: usize = 10_000;
 /// Where the store timestamp lies in a record whose born host is IPv4.
 const STORE_TIME_AT: usize = 56;
 const IPV6_EXTRA_BYTES: usize = 12;
+const MAGIC_AT: usize = 4;
 const CRC_AT: usize = 8;
 const QUEUE_ID_AT: usize = 12;
 const QUEUE_OFFSET_AT: usize = 20;
 const PHYSICAL_OFFSET_AT: usize = 28;
 const SYS_FLAG_AT: usize = 36;
+const BORN_PORT_AT: usize = 52;
+const STORE_PORT_AT: usize = 68;
 const BODY_LENGTH_AT: usize = 84;
 
 /// Reads records while the writer appends further ones.
@@ -211,8 +214,8 @@ fn end_of(wanted: &Wanted) -> u64 {
     wanted.entry.physical_offset + u64::from(wanted.entry.bytes)
 }
 
-/// Whether these bytes are the wanted record, with the same body. This is called for every message that is read, so it
-/// decodes only what it compares.
+/// Whether these bytes are the wanted record, with the same body, and a consumer can decode them. This is called for every
+/// message that is read, so it decodes only what it compares.
 fn is_wanted(record: &[u8], wanted: &Wanted) -> bool {
     if record.len() < FIXED_BYTES {
         return false;
@@ -220,13 +223,16 @@ fn is_wanted(record: &[u8], wanted: &Wanted) -> bool {
     let number = |at: usize| (&record[at..]).get_u32();
     let long = |at: usize| (&record[at..]).get_i64();
     let flags = number(SYS_FLAG_AT).cast_signed();
-    let hosts = [sys_flag::BORN_HOST_V6, sys_flag::STORE_HOST_V6];
-    let v6 = hosts.iter().filter(|host| flags & **host != 0).count() * IPV6_EXTRA_BYTES;
+    let extra = |host| if flags & host == 0 { 0 } else { IPV6_EXTRA_BYTES };
+    let born_v6 = extra(sys_flag::BORN_HOST_V6);
+    let v6 = born_v6 + extra(sys_flag::STORE_HOST_V6);
     if number(0) as usize != record.len()
+        || number(MAGIC_AT) != MAGIC_V1
         || number(QUEUE_ID_AT).cast_signed() != wanted.queue_id
         || long(QUEUE_OFFSET_AT) != wanted.queue_offset
         || long(PHYSICAL_OFFSET_AT) != wanted.entry.physical_offset.cast_signed()
         || record.len() < FIXED_BYTES + v6
+        || (number(BORN_PORT_AT + born_v6) | number(STORE_PORT_AT + v6)) > u16::MAX.into()
     {
         return false;
     }
@@ -237,11 +243,12 @@ fn is_wanted(record: &[u8], wanted: &Wanted) -> bool {
     has_right_end(rest) && body_crc(body) == number(CRC_AT)
 }
 
-/// Whether topic and properties, each behind its length, take exactly these bytes.
+/// Whether topic and properties, each behind its length, take exactly these bytes, and the topic is text.
 fn has_right_end(rest: &[u8]) -> bool {
-    let behind_topic =
-        rest.split_first().and_then(|(length, rest)| rest.get(usize::from(*length)..));
-    let properties = behind_topic.and_then(|rest| rest.split_at_checked(2));
+    let topic =
+        rest.split_first().and_then(|(length, rest)| rest.split_at_checked((*length).into()));
+    let topic = topic.filter(|(topic, _)| str::from_utf8(topic).is_ok());
+    let properties = topic.and_then(|(_, rest)| rest.split_at_checked(2));
     properties.is_some_and(|(mut length, rest)| usize::from(length.get_u16()) == rest.len())
 }
 
@@ -264,8 +271,15 @@ mod tests {
         assert!(!is_wanted(&bytes, &wanted));
         bytes[body_at] ^= 1;
         assert!(is_wanted(&bytes, &wanted));
-        let topic_at = bytes.len() - message.properties.len() - 2 - message.topic.len() - 1;
-        bytes[topic_at] ^= 1;
-        assert!(!is_wanted(&bytes, &wanted), "nobody could tell topic and properties apart");
+        // A consumer stops at a record that it cannot decode.
+        for bit in 0..8 * bytes.len() {
+            let mut damaged = bytes.clone();
+            damaged[bit / 8] ^= 1 << (bit % 8);
+            let is_handed_out = is_wanted(&damaged, &wanted);
+            assert!(
+                !is_handed_out || StoredMessage::decode(&mut damaged.freeze()).is_ok(),
+                "{bit}"
+            );
+        }
     }
 }
