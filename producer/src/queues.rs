@@ -39,6 +39,10 @@ struct BrokerQueues {
 }
 
 impl BrokerQueues {
+    fn has(&self, queue: &MessageQueue) -> bool {
+        self.broker_name == queue.broker_name && queue.queue_id < self.count
+    }
+
     fn queue(&self, topic: &str, queue_id: u32) -> MessageQueue {
         MessageQueue { topic: topic.to_owned(), broker_name: self.broker_name.clone(), queue_id }
     }
@@ -124,12 +128,18 @@ impl TopicQueues {
         Some((broker.queue(topic, queue_id), broker.address.clone()))
     }
 
+    /// The index of a queue in [`Self::queues`]. A route may have too many to list them.
+    pub(crate) fn index_of(&self, queue: &MessageQueue) -> Option<usize> {
+        let before = &self.brokers[..self.brokers.iter().position(|broker| broker.has(queue))?];
+        Some(
+            before.iter().map(|broker| broker.count as usize).sum::<usize>()
+                + queue.queue_id as usize,
+        )
+    }
+
     /// That queue, if it is there and its broker has a master.
     pub(crate) fn find(&self, queue: &MessageQueue) -> Option<Destination> {
-        let is_it = |broker: &&BrokerQueues| {
-            broker.broker_name == queue.broker_name && queue.queue_id < broker.count
-        };
-        let address = self.brokers.iter().find(is_it)?.address.clone()?;
+        let address = self.brokers.iter().find(|broker| broker.has(queue))?.address.clone()?;
         Some(Destination { queue: queue.clone(), address })
     }
 

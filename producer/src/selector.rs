@@ -28,7 +28,7 @@ impl QueueSelector for ByKey<'_> {
 /// This very queue.
 impl QueueSelector for MessageQueue {
     fn select(&self, message: &Message, queues: &TopicQueues) -> Option<usize> {
-        queues.queues(&message.topic).position(|queue| queue == *self)
+        queues.index_of(self).filter(|_| self.topic == message.topic)
     }
 }
 
@@ -56,5 +56,8 @@ mod tests {
         assert!(seen.iter().all(|count| *count > 50), "{seen:?}");
         assert_eq!(at("polygenelubricants"), 0, "the one hash without an absolute value");
         assert_eq!(ByKey("k").select(&message, &TopicQueues::default()), None);
+        assert!(
+            queues.queues("t").map(|queue| queue.select(&message, &queues)).eq((0..8).map(Some))
+        );
     }
 }
