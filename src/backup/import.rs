@@ -8,7 +8,7 @@ use futures_util::{StreamExt as _, stream};
 use serde::Serialize;
 use signpost_client::types::{MissingBroker, QueueData, TopicConfig, TopicSettings};
 use signpost_client::{CallError, Client, ReadMode};
-use signpost_remoting::perm::WRITE;
+use signpost_remoting::perm::{READ, WRITE};
 
 use super::export::{Document, FORMAT};
 use super::{FileKind, Import};
@@ -150,8 +150,9 @@ async fn check_brokers(client: &Client, document: &Document) -> Result<(), Failu
 async fn check_queues(client: &Client, document: &Document) -> Result<(), Failure> {
     let wanted = &document.topics.0;
     let mut existing = client.topics(ReadMode::Linearizable).await?.value.topics;
-    // A comma would end the name in the query. No topic with one can be imported.
-    existing.retain(|topic| wanted.contains_key(topic) && !topic.contains(','));
+    // A name with a comma or a control character would spoil the whole query. No such topic can be imported.
+    let spoils = |letter: char| letter == ',' || letter.is_control();
+    existing.retain(|topic| wanted.contains_key(topic) && !topic.contains(spoils));
     let mut routes = BTreeMap::new();
     for topics in existing.chunks(ROUTES_AT_ONCE) {
         let some = client.routes(topics.iter().map(String::as_str), ReadMode::Linearizable);
@@ -163,16 +164,17 @@ async fn check_queues(client: &Client, document: &Document) -> Result<(), Failur
             let mut queues = routes.get(topic).into_iter().flatten().flat_map(|it| &it.queue_datas);
             let now = queues.find(|queues| queues.broker_name == *broker);
             losses.extend(loss(now, then).map(|loss| format!("{topic:?} on {broker:?}: {loss}")));
-            if now.is_some_and(QueueData::is_writable)
-                && then.perm.is_some_and(|perm| perm & WRITE == 0)
-            {
-                losses.push(format!("{topic:?} on {broker:?}: not writable"));
+            let lost = now.zip(then.perm).map_or(0, |(now, perm)| now.perm & !perm);
+            for (bit, what) in [(READ, "readable"), (WRITE, "writable")] {
+                if lost & bit != 0 {
+                    losses.push(format!("{topic:?} on {broker:?}: no longer {what}"));
+                }
             }
         }
     }
     let Some(losses) = text::short_list(losses) else { return Ok(()) };
     Err(Failure::failed(format!(
-        "nothing is imported, because topics would lose their write permission, or have queues that nobody \
+        "nothing is imported, because topics would lose a permission, or have queues that nobody \
          reads. Change the file, or add --force:{losses}"
     )))
 }

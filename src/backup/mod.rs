@@ -118,7 +118,7 @@ pub(crate) struct Export {
 pub(crate) struct Import {
     /// The export
     file: PathBuf,
-    /// Also if topics lose their write permission, or get fewer queues to read than now or than to write: nobody reads the others
+    /// Also if topics lose their read or write permission, or get fewer queues to read than now or than to write: nobody reads the others
     #[arg(long)]
     force: bool,
     #[command(flatten)]

@@ -98,6 +98,10 @@ async fn of_broker(options: &broker::BrokerArgs, found: &mut Verdict) {
     let ha_listen = config.replicate.and(config.ha_listen_address());
     let mut listens = vec![("listen", &config.listen)];
     listens.extend(ha_listen.as_ref().map(|at| ("ha-listen", at)));
+    let below = port_of(&config.listen).parse::<u16>().ok().and_then(|port| port.checked_sub(2));
+    let below = below.filter(|_| config.stock_slaves);
+    let for_slaves = below.map(|port| format!("{}:{port}", host_of(&config.listen)));
+    listens.extend(for_slaves.as_ref().map(|at| ("stock-slaves", at)));
     listens.extend(config.metrics_listen.as_ref().map(|at| ("metrics-listen", at)));
     check_ports(&listens, found);
     if let Some(all) = config.advertise.as_ref().filter(|at| is_every_address(host_of(at))) {

@@ -108,7 +108,8 @@ pub(crate) async fn run(options: &ConsumeArgs, format: Format) -> Result<u8, Fai
     let answer = answer.map_err(|error| options.freshness.unanswered(error))?;
     let Some(route) = answer.value else {
         let other = other_topic(&client, topic).await;
-        return Err(Failure::failed(format!("there is no topic {topic}{other}")));
+        let why = "or its brokers are away, which `signpost explain` tells";
+        return Err(Failure::failed(format!("there is no topic {topic}, {why}{other}")));
     };
     let queues = readable(topic, &route);
     if queues.is_empty() {

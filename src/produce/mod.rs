@@ -111,7 +111,7 @@ pub(crate) struct ProduceArgs {
     #[arg(long, value_name = "DURATION", value_parser = parse_duration,
           default_value = format!("{:?}", ProducerConfig::default().attempt_timeout))]
     pub(crate) attempt_timeout: Duration,
-    /// Attempts after the first
+    /// Attempts after the first. While the topic has no master, as during a failover, a send fails at once
     #[arg(long, value_name = "N", default_value_t = ProducerConfig::default().retries)]
     pub(crate) retries: u32,
 }

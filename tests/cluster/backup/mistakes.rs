@@ -81,7 +81,7 @@ async fn an_import_takes_queues_or_the_write_permission_only_by_force() {
     let create = format!("topic create orders --read-queues 8 --write-queues 8 {PATIENT}");
     cluster.signpost(&create).await.ok();
     let (file, client) = (cluster.path("old.json"), cluster.client());
-    let queues = r#"{"broker-a":{"readQueueNums":4,"writeQueueNums":4,"perm":4}}"#;
+    let queues = r#"{"broker-a":{"readQueueNums":4,"writeQueueNums":4,"perm":0}}"#;
     let half = r#"{"broker-a":{"readQueueNums":8}}"#;
     let old = format!(
         r#"{{"format":1,"kv":{{"test":{{"k":"v"}}}},"topics":{{"orders":{queues},"new":{half}}}}}"#
@@ -90,7 +90,12 @@ async fn an_import_takes_queues_or_the_write_permission_only_by_force() {
 
     let import = format!("backup import {} {PATIENT}", file.display());
     let refused = cluster.signpost(&import).await;
-    refused.says(&[r#""orders" on "broker-a": 4 instead of 8"#, "not writable", "--force"]);
+    refused.says(&[
+        r#""orders" on "broker-a": 4 instead of 8"#,
+        "no longer writable",
+        "no longer readable",
+        "--force",
+    ]);
     refused.says(&[r#""new" on "broker-a": 8 queues to read, and 16 to write"#]);
     assert_eq!((refused.code, super::values(&cluster).await.len()), (1, 0));
     cluster.signpost(&format!("{import} --force")).await.ok();

@@ -92,6 +92,12 @@ async fn what_is_left_open_hides_no_mistake_and_makes_none() {
             &format!("{broker}replicate = \"sync\"\nmetrics-listen = \"0.0.0.0:10912\"\n"),
             "is taken",
         ),
+        (
+            &format!(
+                "{broker}replicate = \"sync\"\nstock-slaves = true\nha-listen = \"0.0.0.0:10909\"\n"
+            ),
+            "is taken",
+        ),
         (&format!("{broker}name = \"my broker\"\n"), "`name`"),
     ] {
         let ended = run(["config", "check", &written(&dir, text)], &[]).await;
