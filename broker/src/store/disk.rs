@@ -5,7 +5,7 @@
 
 use std::fs::{DirEntry, File, OpenOptions};
 use std::io;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -61,6 +61,8 @@ pub(crate) trait DiskFile: FileExt + Send + Sync + 'static {
     /// Drops the file from the page cache, so that further reads see what is on the disk. After a failed sync the cache
     /// may hold data that never reached the disk. Data that was written and not synced yet may stay in the cache.
     fn forget_cache(&self) -> io::Result<()>;
+    /// Tells this file from another one that has got its name.
+    fn inode(&self) -> io::Result<u64>;
 
     /// Fills the buffer, or reads up to the end of the file. Returns how many bytes were read.
     fn read_up_to(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
@@ -212,6 +214,10 @@ impl DiskFile for File {
 
     fn forget_cache(&self) -> io::Result<()> {
         Ok(fadvise(self, 0, None, Advice::DontNeed)?)
+    }
+
+    fn inode(&self) -> io::Result<u64> {
+        Ok(self.metadata()?.ino())
     }
 }
 

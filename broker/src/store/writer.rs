@@ -337,13 +337,14 @@ impl Writer {
         Ok(())
     }
 
-    /// Makes the store fail if somebody has removed the segment's file. Writes to it would still succeed, and be lost.
+    /// Makes the store fail if somebody has removed or replaced the segment's file. Writes to it would succeed, and be lost.
     fn check_segment_exists(&self) -> Result<(), StoreError> {
         self.segment_checked.set(Instant::now());
         let opened = self.disk.open(LOG_DIRECTORY, self.segment.start);
-        if opened.is_err_and(|error| error.kind() == io::ErrorKind::NotFound) {
+        let is_another = opened.and_then(|found| Ok(found.inode()? != self.segment.file.inode()?));
+        if is_another.unwrap_or_else(|error| error.kind() == io::ErrorKind::NotFound) {
             let name = segment_name(self.segment.start);
-            let why = format!("{LOG_DIRECTORY}/{name} was removed or moved while it was in use");
+            let why = format!("{LOG_DIRECTORY}/{name} was removed or replaced while it was in use");
             return Err(self.log.failure.set("write", &why));
         }
         Ok(())

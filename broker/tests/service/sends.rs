@@ -6,6 +6,7 @@ use signpost_broker::Broker;
 use signpost_remoting::message::properties;
 use signpost_remoting::send::{SendHeader, SendResponse};
 use signpost_remoting::{HeaderKind, RemotingCommand, response};
+use signpost_testkit::assert_contains;
 use signpost_testkit::requests::{frames, oneway, send};
 
 use crate::support::{Stage, batch_of, command, header, header_with, soon};
@@ -185,12 +186,17 @@ async fn of_the_requests_for_a_broker_of_another_name_only_sends_are_served() {
 
 /// The open segment could still be written, but the next start would not find it.
 #[tokio::test]
-async fn a_broker_whose_log_was_removed_stops() {
-    let mut stage = Stage::with_messages("T", 0, &["lost"]).await;
-    std::fs::remove_dir_all(stage.config.data_dir.join("commitlog")).unwrap();
-    let producer = stage.producer();
-    soon("a send fails", async || producer.try_ask(send(&header("T", 0), "x")).await.is_err())
-        .await;
-    let exit = stage.broker.ended().await.to_string();
-    assert!(exit.contains("commitlog/00000000000000000000 was removed"), "{exit}");
+async fn a_broker_whose_log_was_removed_or_replaced_stops() {
+    const SEGMENT: &str = "commitlog/00000000000000000000";
+    for is_replaced in [false, true] {
+        let mut stage = Stage::with_messages("T", 0, &["lost"]).await;
+        let [segment, copy] = [SEGMENT, "copy"].map(|name| stage.config.data_dir.join(name));
+        std::fs::copy(&segment, &copy).unwrap();
+        let (from, to) = if is_replaced { (copy, segment) } else { (segment, copy) };
+        std::fs::rename(from, to).unwrap();
+        let producer = stage.producer();
+        soon("a send fails", async || producer.try_ask(send(&header("T", 0), "x")).await.is_err())
+            .await;
+        assert_contains(&stage.broker.ended().await.to_string(), &[SEGMENT, "was removed"]);
+    }
 }

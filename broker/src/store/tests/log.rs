@@ -78,6 +78,15 @@ async fn a_missing_or_short_segment_is_an_error() {
 }
 
 #[tokio::test]
+async fn a_removed_segment_is_noticed_before_the_next_one_begins() {
+    let (disk, store) = filled(OPTIONS, 5).await;
+    disk.remove("commitlog", 0).unwrap();
+    let large = bare_message("T", vec![0; 3500].into());
+    let error = store.append(vec![large]).unwrap().await.unwrap_err();
+    assert!(error.to_string().contains("was removed"), "{error}");
+}
+
+#[tokio::test]
 async fn bytes_in_a_body_that_look_like_a_mark_are_not_one() {
     let (disk, store) = filled(OPTIONS, 1).await;
     // What another log's mark would look like, at the very place where it would count.

@@ -275,6 +275,10 @@ impl DiskFile for SimFile {
         Ok(())
     }
 
+    fn inode(&self) -> io::Result<u64> {
+        Ok(self.inode as u64)
+    }
+
     fn forget_cache(&self) -> io::Result<()> {
         let inode = &mut self.disk.state().inodes[self.inode];
         if std::mem::take(&mut inode.is_given_up) {
