@@ -82,6 +82,18 @@ pub enum StoreError {
         /// What is wrong there.
         reason: String,
     },
+    /// The log was written under another identity. Nothing has been changed.
+    #[error(
+        "the commit log was written with \"logId\": {log_id} at offset {offset}, and identity.json has another one, so \
+         nothing was cut. If identity.json was lost or replaced, put it back, or write that logId into it. If this broker \
+         was in a group, put its file `replica` back. Else move all that is in the data directory elsewhere to start empty"
+    )]
+    OtherLog {
+        /// Offset of the first commit mark with that id.
+        offset: u64,
+        /// The id in that mark.
+        log_id: u64,
+    },
 }
 
 impl StoreError {

@@ -115,9 +115,9 @@ impl Mark {
         record.encode_into(dst).expect("a mark's topic and properties are short");
     }
 
-    /// Reads a record as a mark. `None` means that it is no mark, belongs to another log, or is not at the offset that
-    /// it names.
-    pub(super) fn of(record: &StoredMessage, offset: u64, log_id: u64) -> Option<Self> {
+    /// Reads a record as a mark, and returns it with the id of its log. `None` means that it is no mark, or is not at
+    /// the offset that it names.
+    pub(super) fn of(record: &StoredMessage, offset: u64) -> Option<(Self, u64)> {
         let is_mark = record.topic == COMMIT_MARK_TOPIC
             && record.body.len() == MARK_BODY_BYTES
             && record.properties.is_empty()
@@ -127,7 +127,7 @@ impl Mark {
         }
         let mut body = &record.body[..];
         let (batch_start, crc, id) = (body.get_u64(), body.get_u32(), body.get_u64());
-        (id == log_id).then(|| Self { batch_start, crc, synced: body.get_u64() })
+        Some((Self { batch_start, crc, synced: body.get_u64() }, id))
     }
 }
 

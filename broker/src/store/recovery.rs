@@ -186,11 +186,15 @@ impl Scan<'_> {
                 self.pending.extend(Some(message).filter(|one| one.topic != COMMIT_MARK_TOPIC));
                 self.end_batch(end, on_batch)?;
             } else if message.topic == COMMIT_MARK_TOPIC {
-                let Some(mark) = Mark::of(&message, self.offset, self.log_id) else {
-                    return Ok(Some("a commit mark is not of this log".to_owned()));
+                let Some((mark, log_id)) = Mark::of(&message, self.offset) else {
+                    return Ok(Some("a commit mark is malformed".to_owned()));
                 };
                 if (mark.batch_start, mark.crc) != (self.batch_start, self.crc.clone().finalize()) {
                     return Ok(Some("the batch is not what its mark says".to_owned()));
+                }
+                // The batch is whole, so no interrupted write has left it.
+                if log_id != self.log_id {
+                    return Err(StoreError::OtherLog { offset: self.offset, log_id });
                 }
                 self.end_batch(end, on_batch)?;
             } else {
@@ -232,8 +236,8 @@ impl Scan<'_> {
                 let mut record = self.read(found, MARK_BYTES)?;
                 let proves = StoredMessage::decode(&mut record)
                     .ok()
-                    .and_then(|record| Mark::of(&record, found, self.log_id))
-                    .is_some_and(|mark| mark.synced > end);
+                    .and_then(|record| Mark::of(&record, found))
+                    .is_some_and(|(mark, log_id)| log_id == self.log_id && mark.synced > end);
                 if proves {
                     let reason =
                         format!("{reason}; the commit mark at {found} says that it was whole");

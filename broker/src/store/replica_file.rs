@@ -33,8 +33,7 @@ impl ReplicaFile {
     /// `None` means that the store has never been in a group.
     pub(super) fn read(disk: &dyn Disk) -> Result<Option<Self>, StoreError> {
         let what = "read the file `replica`";
-        let bytes = disk.read(REPLICA_FILE).context(what)?;
-        let Some(bytes) = bytes.filter(|bytes| !bytes.is_empty()) else { return Ok(None) };
+        let Some(bytes) = disk.read(REPLICA_FILE).context(what)? else { return Ok(None) };
         durable::read_line(&bytes).map(Some).ok_or_else(|| {
             let why = "it is damaged. If `signpost groups` shows another member as the master, move the contents of \
                        the data directory elsewhere, and this broker copies that master's log. Otherwise leave them: \

@@ -78,6 +78,17 @@ async fn a_missing_or_short_segment_is_an_error() {
 }
 
 #[tokio::test]
+async fn a_log_that_was_written_under_another_id_is_refused_and_not_cut() {
+    let (disk, store) = filled(OPTIONS, 5).await;
+    store.close();
+    for there in [log_alone(&disk), disk] {
+        let error = try_open(&there, StoreOptions { log_id: 7, ..OPTIONS }).map(drop).unwrap_err();
+        assert_contains(&error.to_string(), &[&OPTIONS.log_id.to_string(), "identity.json"]);
+        assert_eq!(open(&there, OPTIONS).1.messages, 5);
+    }
+}
+
+#[tokio::test]
 async fn a_removed_segment_is_noticed_before_the_next_one_begins() {
     let (disk, store) = filled(OPTIONS, 5).await;
     disk.remove("commitlog", 0).unwrap();

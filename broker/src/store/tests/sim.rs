@@ -201,7 +201,8 @@ impl Disk for SimDisk {
     }
 
     fn read(&self, name: &str) -> io::Result<Option<Vec<u8>>> {
-        Ok(self.state().small.get(name).map(|(content, _)| content.clone()))
+        // A file whose first content has not arrived does not exist.
+        Ok(self.state().small.get(name).map(|(it, _)| it.clone()).filter(|it| !it.is_empty()))
     }
 
     fn replace(&self, name: &str, content: &[u8]) -> io::Result<()> {
