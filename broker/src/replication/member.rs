@@ -114,11 +114,24 @@ impl Member {
             if let Some(ended) = ended {
                 if let Err(error) = ended {
                     tracing::error!(%error, "this broker cannot take its role; trying again");
-                    sleep(AGAIN.1).await;
+                    self.wait_until_writable(service).await;
                 }
                 // A master never takes the same epoch twice: its requests of the first time may still be under way.
                 controller.join(true).await;
             }
+        }
+    }
+
+    /// Waits until the data directory can be written. Until then each attempt to lead would only add an epoch to the log.
+    /// On a full disk it uses the reserve, because slaves can get in sync, and replace it, only after it has led.
+    async fn wait_until_writable(&self, service: &Service) {
+        sleep(AGAIN.1).await;
+        while let Err(error) = self.next_incarnation().await {
+            if matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) {
+                // If this fails, somebody has to make room.
+                let _ = service.store.free_reserve().await;
+            }
+            sleep(AGAIN.1).await;
         }
     }
 

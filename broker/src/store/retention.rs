@@ -15,6 +15,7 @@ use super::derived::{Derived, queue_directory};
 use super::disk::Space;
 use super::flush::SyncProgress;
 use super::queues::ENTRY_BYTES;
+use super::writer::Writer;
 use super::{IoContext, LOG_DIRECTORY, Store, StoreError, segment};
 use crate::durable;
 
@@ -119,6 +120,12 @@ impl Store {
             tracing::info!(expired, forced, used, "removed the oldest segments");
         }
         Ok(cleaned)
+    }
+
+    /// Makes the room of the reserve available. [`Self::clean`] restores it when there is enough room.
+    pub(crate) async fn free_reserve(&self) -> Result<(), StoreError> {
+        let free = |writer: &mut Writer| writer.derived.files.remove(RESERVE_DIRECTORY, 0);
+        self.in_writer(move |writer| free(writer).context("free the reserve")).await
     }
 
     /// Restores the reserve, and returns the used share of the disk with it.

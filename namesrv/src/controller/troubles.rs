@@ -37,8 +37,14 @@ impl Troubles {
     pub(super) fn follow(&mut self, service: &NameService, looked_at: &[GroupState]) {
         let (tables, alarms) = (&service.reads.view_unchecked().tables, &service.alarms);
         let without = looked_at.iter().filter(|state| state.why_no_master().is_some());
-        let without = without.map(|state| &*state.name);
-        let advice = "no master that serves; `signpost groups` says what helps";
+        // An elected master that cannot take its role sends heartbeats, but only its slaves register.
+        let has_only_slaves =
+            |name: &str| tables.broker(name).is_some() && !tables.has_master(name);
+        let elected = tables.groups().filter(|(_, group)| group.master().is_some());
+        let stuck = elected.map(|(name, _)| &**name).filter(|name| has_only_slaves(name));
+        let without =
+            without.map(|state| &*state.name).chain(stuck).collect::<BTreeSet<_>>().into_iter();
+        let advice = "no master that serves; `signpost groups` says what helps, or else the elected master's log";
         self.update(without, WITHOUT_MASTER_FOR, advice, (alarms, GROUP_WITHOUT_MASTER));
         let alone =
             tables.groups().filter(|(_, group)| group.in_sync.len() == 1).map(|(name, _)| &**name);

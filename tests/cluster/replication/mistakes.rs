@@ -1,6 +1,6 @@
 //! What operators and consumers are told when something is wrong in a group.
 
-use signpost_client::types::{BrokerEntry, Registration};
+use signpost_client::types::{Alarm, BrokerEntry, Registration};
 use signpost_client::{BrokerIdentity, ReadMode};
 use signpost_remoting::{ExtFields, RemotingCommand, request};
 use tokio::net::TcpListener;
@@ -98,4 +98,20 @@ async fn explain_names_no_dead_master_as_a_target() {
     let said = until_seen("the master is dead", failure, is_it).await;
     said.exits(1, &["producers send to no broker"]);
     said.says(&["broker-a is still in the route, but its master"]);
+}
+
+#[tokio::test]
+async fn an_elected_member_that_cannot_write_raises_an_alarm_and_leads_when_it_can() {
+    let (cluster, mut master, slave) = pair("").await;
+    until("the slave is listed", || registered(&cluster, &slave)).await;
+    let obstacle = slave.data_dir.join("identity.json.new");
+    std::fs::create_dir(&obstacle).expect("made");
+    master.stop().await;
+    master.start("");
+    let names = cluster.client();
+    let is_it = |alarm: &Alarm| alarm.kind == "group-without-master";
+    until_seen("an alarm", || names.alarms(), |seen| seen.value.alarms.iter().any(is_it)).await;
+    assert_eq!(led_by(&cluster, slave.address, 1).await.master_epoch, 2, "it asks for no more");
+    std::fs::remove_dir(&obstacle).expect("removed");
+    led_by(&cluster, slave.address, 2).await;
 }
