@@ -34,7 +34,8 @@ impl AdmittedCaller {
     /// They get it when they can be reached.
     ///
     /// # Errors
-    /// Invalid for a system topic. NotFound if a named broker is not known; then nothing is changed.
+    /// Invalid for a system topic. NotFound if a named broker is not known, and Refused if the topic's settings at one
+    /// are not known. Then nothing is changed.
     pub(crate) async fn change_topic(
         &self,
         topic: Topic,
@@ -111,6 +112,16 @@ impl LockedTopic<'_> {
         let topic = self.topic;
         if let Some(unknown) = changes.keys().find(|name| tables.broker(name).is_none()) {
             return Err(ServiceError::NotFound(Missing::Broker(unknown.clone())));
+        }
+        let is_unknown = |name: &&BrokerName| {
+            !self.left.contains_key(*name) && settings::are_unknown(tables, topic, name)
+        };
+        if let Some(name) = changes.keys().find(is_unknown) {
+            let why = format!(
+                "{name} has only slaves, so its settings of {topic} are not known, and this could hide messages: \
+                 start its master, or name only the other brokers"
+            );
+            return Err(Unavailable::Refused(why).into());
         }
         let brokers = settings::changed(tables, topic, changes);
         let reaches = self.reaches(tables, brokers.keys().collect()).await;

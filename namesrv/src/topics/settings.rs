@@ -25,6 +25,18 @@ pub(crate) fn changed(
     changes.iter().map(merge).collect()
 }
 
+/// Whether an absent master may have the topic with settings that no route shows. That is so if its slave has started
+/// before it, because slaves bring no queues.
+pub(super) fn are_unknown(tables: &RouteTables, topic: &str, broker: &str) -> bool {
+    let is_listed = tables.registrations_of(broker).any(|slave| slave.content.get(topic).is_some());
+    // A new slave lists nothing. Without the topic that each master has under its own name, the routes lack the master's
+    // other topics too. Then one that other brokers have is probably among them.
+    let is_likely = tables.queue(broker, broker).is_none() && tables.topic(topic).is_some();
+    tables.live_master(broker).is_none()
+        && tables.queue(topic, broker).is_none()
+        && (is_listed || is_likely)
+}
+
 /// The topic's permission at an absent master, where the route may not show it: a slave that acts as master is routed
 /// without the write permission.
 pub(super) fn perm_of_absent_master(

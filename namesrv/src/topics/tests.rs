@@ -382,6 +382,36 @@ async fn an_absent_master_keeps_its_write_permission_and_gets_no_topic_that_was_
 }
 
 #[tokio::test]
+async fn a_topic_is_not_reset_where_a_slave_has_started_before_its_master() {
+    let scene = Scene::new();
+    let slave =
+        Register { key: BrokerKey { id: 1, ..master("a") }, ..registration("a", 1, &["T"]) };
+    for register in [slave, registration("b", 1, &["U"])] {
+        scene.log.apply(RouteCommand::Register(register));
+    }
+    for topic in ["T", "U"] {
+        let refused = scene.change(topic, put("a", None)).await.expect_err(topic);
+        assert!(refused.to_string().contains("a has only slaves"), "{refused}");
+    }
+    assert!(!scene.is_routed("T") && !scene.is_pending());
+    scene.change("new", put("a", None)).await.expect("the master gets it when it is back");
+    scene.change("U", put("a", None)).await.expect_err("its topics are still not known");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_topic_waits_until_a_broker_that_asks_has_deleted_the_former_one() {
+    let scene = Scene::new();
+    scene.register(registration("a", 1, &["T"])).await.expect("registered");
+    scene.change("T", TopicChange::Delete).await.expect("deleted from the routes");
+    let (changed, ()) = tokio::join!(scene.change("T", put("a", None)), async {
+        sleep(Duration::from_secs(1)).await;
+        assert!(!scene.is_routed("T"), "it still has the former messages");
+        scene.register(registration("a", 2, &[])).await.expect("it has deleted the topic");
+    });
+    assert!(changed.is_ok() && scene.is_routed("T"), "{changed:?}");
+}
+
+#[tokio::test]
 async fn a_leader_that_was_replaced_for_a_while_keeps_the_pending_row_of_the_other_one() {
     for is_of_worker in [true, false] {
         let (scene, topic) = (Scene::on_loopback(|_| ()), "T".to_owned());
