@@ -4,6 +4,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use signpost_api::{Explanation, Finding};
+use signpost_remoting::message::{
+    DEAD_LETTER_PREFIX, FORBIDDEN_TOPICS, MAX_TOPIC_BYTES, RETRY_PREFIX, has_legal_characters,
+};
 use signpost_remoting::perm::{READ, WRITE};
 
 use super::shown;
@@ -45,6 +48,11 @@ pub(crate) fn explain(
             findings.extend(of_queues(tables, topic, broker, queues));
         }
     }
+    if let Some(why) = refused_name(topic).filter(|_| explanation.routed) {
+        explanation.writable.clear();
+        findings
+            .insert(0, finding("refused-name", None, format!("sends are refused: {why}"), None));
+    }
     for (broker, count) in tables.order_conf(topic) {
         if tables.queue(topic, broker).is_some_and(|row| row.queues.write_queues < count) {
             let effect = "with --order-messages, sends to the others can fail";
@@ -79,6 +87,19 @@ pub(crate) fn explain(
 fn finding(cause: &str, broker: Option<&str>, detail: String, event: Option<&Event>) -> Finding {
     let (cause, broker) = (cause.to_owned(), broker.map(str::to_owned));
     Finding { cause, broker, detail, event: event.map(shown) }
+}
+
+/// Why producers and brokers refuse sends to a topic of this name. Source: RocketMQ `TopicValidator`.
+fn refused_name(topic: &str) -> Option<String> {
+    // Some brokers allow longer names for a group's topics.
+    let is_of_group = [RETRY_PREFIX, DEAD_LETTER_PREFIX].iter().any(|it| topic.starts_with(it));
+    if topic.len() > MAX_TOPIC_BYTES && !is_of_group {
+        Some(format!("its name has more than {MAX_TOPIC_BYTES} bytes"))
+    } else if !has_legal_characters(topic) {
+        Some("its name has other characters than a-z A-Z 0-9 % _ | -".to_owned())
+    } else {
+        FORBIDDEN_TOPICS.contains(&topic).then(|| "only brokers write to it".to_owned())
+    }
 }
 
 fn newest_first(tables: &RouteTables) -> impl Iterator<Item = &Event> {

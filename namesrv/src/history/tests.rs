@@ -125,11 +125,24 @@ fn each_cause_is_named_with_its_change_also_after_a_snapshot() {
     });
     check(&["read-only a 3"], false, |scene| scene.put("a", QueueConfig { perm: 4, ..queues() }));
     check(&["write-only a -"], true, |scene| scene.put("a", QueueConfig { perm: 2, ..queues() }));
+    check(&["no-write-queues a -"], false, |of| {
+        of.put("a", QueueConfig { write_queues: 0, ..queues() })
+    });
     check(&["order-config a -"], true, |of| of.ask(put_kv("ORDER_TOPIC_CONFIG", "T", "b:1;a:17")));
     check(&[], true, |scene| scene.ask(put_kv("ORDER_TOPIC_CONFIG", "T", "a:1;aa:99")));
     check(&["unread-queues a -"], true, |scene| {
         scene.put("a", QueueConfig { read_queues: 4, ..queues() })
     });
+}
+
+#[test]
+fn a_name_that_producers_refuse_is_not_writable() {
+    let (long, retry) = ("t".repeat(128), format!("%RETRY%{}", "g".repeat(121)));
+    let topics = [&*long, "db1.example", "SELF_TEST_TOPIC", &long[1..], &retry];
+    let mut scene = HistoryScene::new();
+    scene.register("b", 1, &topics);
+    assert_eq!(topics.map(|topic| scene.explain(topic).writable.len()), [0, 0, 0, 1, 1]);
+    assert_eq!(scene.causes(&long), ["refused-name - -"]);
 }
 
 #[test]
