@@ -99,11 +99,8 @@ pub(crate) fn check(options: &NamesrvArgs) -> Result<(), String> {
 /// How the replica's log works, and how the other replicas reach it.
 pub(super) fn raft_config(options: &NamesrvArgs) -> Result<RaftConfig, String> {
     let peers = peers_by_id(&options.peers)?;
-    let http_advertise = match (&options.http_advertise, peers.get(&options.node_id)) {
-        (Some(address), _) => address.clone(),
-        (None, Some(peer)) => format!("{}:{}", host_of(peer), port_of(&options.http_addr)),
-        (None, None) => options.http_addr.clone(),
-    };
+    let own = peers.get(&options.node_id).unwrap_or(&options.http_addr);
+    let http_advertise = advertised(options.http_advertise.as_deref(), own, &options.http_addr);
     // One that neither joins nor is listed is a member already, and the others know its host.
     let is_known = !options.join && !peers.contains_key(&options.node_id);
     if is_every_address(host_of(&http_advertise)) && !is_known {
@@ -112,13 +109,8 @@ pub(super) fn raft_config(options: &NamesrvArgs) -> Result<RaftConfig, String> {
              reach, or list this replica in --peers"
         ));
     }
-    let remoting_advertise = match &options.remoting_advertise {
-        Some(given) if !is_every_address(host_of(given)) => given.clone(),
-        given => {
-            let port = port_of(given.as_ref().unwrap_or(&options.remoting_addr));
-            format!("{}:{port}", host_of(&http_advertise))
-        }
-    };
+    let remoting_advertise =
+        advertised(options.remoting_advertise.as_deref(), &http_advertise, &options.remoting_addr);
     let config = RaftConfig {
         node_id: options.node_id,
         cluster_name: options.cluster_id.clone(),
@@ -139,6 +131,14 @@ pub(super) fn raft_config(options: &NamesrvArgs) -> Result<RaftConfig, String> {
         journal: options.journal.clone(),
     };
     config.validate().map(|()| config)
+}
+
+/// The address that is advertised for a listener. Nobody can dial a wildcard host or port 0, so they count as not given:
+/// then the host is that of `own`, and the port is that of `listen`.
+fn advertised(given: Option<&str>, own: &str, listen: &str) -> String {
+    let host = given.map(host_of).filter(|host| !is_every_address(host));
+    let port = given.map(port_of).filter(|port| port.parse() != Ok(0u16));
+    format!("{}:{}", host.unwrap_or(host_of(own)), port.unwrap_or(port_of(listen)))
 }
 
 /// How the name service of the replica works.
@@ -195,6 +195,8 @@ mod tests {
             ("--join --peers 2=b:7876", "b:8876", "b:9876"),
             ("--peers 2=b:7876 --remoting-advertise public:1234", "b:8876", "public:1234"),
             ("--peers 2=b:7876 --remoting-advertise 0.0.0.0:1234", "b:8876", "b:1234"),
+            ("--peers 2=b:1 --http-advertise 0:80 --remoting-advertise c:0", "b:80", "c:9876"),
+            ("--peers 2=b:1 --http-advertise [::ffff:0.0.0.0]:0", "b:8876", "b:9876"),
         ] {
             let config = raft_config(&options(more)).expect(more);
             assert_eq!([config.http_advertise, config.remoting_advertise], [http, remoting]);

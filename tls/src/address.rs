@@ -10,8 +10,9 @@ pub fn host_of(address: &str) -> &str {
 /// The IP address that a host stands for. `None` means that it is a name, or a link-local address with its interface.
 ///
 /// RocketMQ writes IPv6 addresses with brackets and without. Java adds an interface to any of them, as in
-/// `[fd00::5%eth0]`, but that means nothing on another machine.
+/// `[fd00::5%eth0]`, but that means nothing on another machine. The system reads `0` as `0.0.0.0`.
 pub fn ip_of(host: &str) -> Option<IpAddr> {
+    let host = if host == "0" { "0.0.0.0" } else { host };
     let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
     let Some((ip, _interface)) = host.split_once('%') else { return host.parse().ok() };
     ip.parse().ok().filter(|ip: &Ipv6Addr| !ip.is_unicast_link_local()).map(IpAddr::V6)
@@ -19,10 +20,10 @@ pub fn ip_of(host: &str) -> Option<IpAddr> {
 
 /// Whether only this machine can reach this host.
 pub fn is_loopback(host: &str) -> bool {
-    host == "localhost" || ip_of(host).is_some_and(|ip| ip.is_loopback())
+    host == "localhost" || ip_of(host).is_some_and(|ip| ip.to_canonical().is_loopback())
 }
 
 /// Whether this host stands for all addresses of the machine. A server can listen there, but nobody can dial it.
 pub fn is_every_address(host: &str) -> bool {
-    ip_of(host).is_some_and(|ip| ip.is_unspecified())
+    ip_of(host).is_some_and(|ip| ip.to_canonical().is_unspecified())
 }
