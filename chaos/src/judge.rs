@@ -24,6 +24,8 @@ const COMMIT: Duration = Duration::from_secs(1);
 const UNSEEN_BREAK: Duration = Duration::from_secs(1);
 /// The value of the replicas' option `brake-share` with which the mass-expiry brake never holds.
 const NO_BRAKE: &str = "1.0";
+/// Why a run says nothing about the rest of its duration.
+pub(crate) const HISTORY_FULL: &str = "the history became full, which ends a run: raise the scenario's operations-max, or shorten the run";
 
 /// What came of a run. By default nothing is known.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -100,8 +102,8 @@ pub fn judge(run: &Run) -> Judgement {
         let sends = Vec::from_iter(operations.iter().filter_map(Entry::of_send));
         results.add("sends", checks::messages::kept(&sends, &run.stored));
     }
-    if run.forgotten > 0 {
-        results.doubt("history", format!("{} operations were too many to keep", run.forgotten));
+    if operations.len() >= run.scenario.operations_max {
+        results.doubt("history", HISTORY_FULL);
     }
     let mut answered = operations.iter().filter(|one| one.answer().is_some());
     let has_written = operations.iter().any(|one| one.is_acknowledged_write());

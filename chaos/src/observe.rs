@@ -120,7 +120,7 @@ pub async fn observe(
     run.network = format!("a running cluster: {}", request.urls.join(","));
     run.not_made = not_made();
     // Before cleaning: that is no part of the history.
-    (run.evidence.operations, run.forgotten) = recorder.take();
+    run.evidence.operations = recorder.take();
     run.doubts.extend(clean(&clients).await.err().map(|why| Violation::new("cleaning", why)));
     Ok(run)
 }

@@ -29,8 +29,6 @@ pub struct Run {
     pub evidence: Evidence,
     /// When it began, since 1970.
     pub(crate) started: Duration,
-    /// Operations that were too many to keep.
-    pub(crate) forgotten: u64,
     pub(crate) faults: Vec<FaultRecord>,
     pub(crate) seen: Seen,
     /// When the faults began, and when they ended.

@@ -73,7 +73,7 @@ pub async fn run(
     // First of all: processes that run keep writing to the directory.
     cluster.stop().await;
     let testbed = made?;
-    (run.evidence.operations, run.forgotten) = testbed.clients.recorder.take();
+    run.evidence.operations = testbed.clients.recorder.take();
     let topic = testbed.clients.names.sent_topic();
     for name in cluster.brokers.keys() {
         stored::add_log(&mut run.stored, &cluster.local, (name, name), &topic).await?;

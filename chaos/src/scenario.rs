@@ -117,7 +117,7 @@ pub struct Scenario {
     pub access: AccessChoice,
     /// Memory and descriptors are to stay flat, and the crowd is to keep its leases.
     pub soak: bool,
-    /// A client history that is longer is not kept: the run ends then.
+    /// A client history that is longer is not kept: the run ends then, and cannot pass.
     #[default(1_000_000)]
     pub operations_max: usize,
     /// Further options of every replica, as `signpost namesrv` takes them.
@@ -174,6 +174,9 @@ impl Scenario {
             if !(from..=to).contains(&value) {
                 return Err(format!("{name}: {from} to {to}, but it is {value}"));
             }
+        }
+        if self.name.contains('/') {
+            return Err("name: it is part of file names, so it cannot have a /".to_owned());
         }
         if self.producers > 0 && self.brokers == 0 {
             return Err("producers: they need brokers to send to".to_owned());

@@ -32,7 +32,8 @@ use tokio_util::task::AbortOnDropHandle;
 pub(crate) use self::options::ChaosArgs;
 use self::options::{ALL, command_of, planned_runs, scenario};
 use crate::data_dir::DataDir;
-use crate::failure::{FAILED, Failure, OK, UNKNOWN};
+use crate::failure::{FAILED, Failure, OK, UNKNOWN, about};
+use crate::new_file;
 use crate::output::{self, Format};
 use crate::stop;
 use crate::units::readable_duration;
@@ -46,6 +47,7 @@ pub(crate) async fn run(options: &ChaosArgs, format: Format) -> Result<u8, Failu
         messages::consumer::consume(addresses, handled.as_ref(), stop).await?;
         return Ok(OK);
     }
+    options.history.iter().chain([&options.report]).try_for_each(|path| prepare_output(path))?;
     if options.seeds.is_some() || options.scenario.as_deref() == Some(ALL) {
         return run_series(options, format).await;
     }
@@ -63,6 +65,11 @@ pub(crate) async fn run(options: &ChaosArgs, format: Format) -> Result<u8, Failu
         return Err(command.exec().into());
     }
     let stop = stop::on_signals()?;
+    let stopped = stop.clone();
+    let _telling = AbortOnDropHandle::new(tokio::spawn(async move {
+        stopped.cancelled().await;
+        output::complain("stopping: the verdict will cover only the time until now");
+    }));
     if !options.observe.is_empty() {
         let (urls, access) = (options.observe.clone(), &options.observer);
         let dial = access.dialer(&urls)?;
@@ -82,6 +89,16 @@ pub(crate) async fn run(options: &ChaosArgs, format: Format) -> Result<u8, Failu
         output::complain(format!("data, journals and logs are kept in {}", dir.path.display()));
     }
     finish(options, format, &finished?)
+}
+
+/// Checks that a file can be written, so that no run is made in vain. It makes the directory if that is missing.
+fn prepare_output(path: &Path) -> Result<(), Failure> {
+    if path.exists() {
+        return if path.is_dir() { Err(about(path, "it is a directory")) } else { Ok(()) };
+    }
+    let dir = new_file::parent(path);
+    let tried = std::fs::create_dir_all(dir).and_then(|()| tempfile::tempfile_in(dir));
+    Ok(tried.map(drop).map_err(|error| new_file::not_written(path, &error))?)
 }
 
 /// Starts a cluster, breaks it, and judges.
@@ -134,7 +151,8 @@ async fn run_series(options: &ChaosArgs, format: Format) -> Result<u8, Failure> 
     let summary = Summary::new(runs, &[("runs", count as u64)]);
     let given = std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned());
     let command = format!("signpost {}", signpost_local::process::shell_line(given));
-    std::fs::write(&options.report, report::summary(&summary, &command))?;
+    std::fs::write(&options.report, report::summary(&summary, &command))
+        .map_err(|error| about(&options.report, error))?;
     let report = options.report.display();
     output::answer(format, &summary, || {
         format!("{}\n{}: {report}\n", summary.text(), in_words(summary.verdict))
@@ -203,8 +221,9 @@ fn judged(options: &ChaosArgs, made: Run) -> Result<Finished, Failure> {
 
 /// Writes the report, and prints the verdict.
 fn finish(options: &ChaosArgs, format: Format, finished: &Finished) -> Result<u8, Failure> {
-    std::fs::write(&options.report, &finished.page)?;
+    let written = std::fs::write(&options.report, &finished.page);
     output::answer(format, finished, || for_people(finished, &options.report))?;
+    written.map_err(|error| about(&options.report, error))?;
     Ok(exit_code(finished.judgement.verdict))
 }
 
@@ -223,7 +242,7 @@ fn in_words(verdict: Verdict) -> String {
 /// Writes what clients did and were told, if that is asked for.
 fn write_history(options: &ChaosArgs, history: &[impl Serialize]) -> Result<(), Failure> {
     let Some(path) = &options.history else { return Ok(()) };
-    let mut file = BufWriter::new(File::create(path)?);
+    let mut file = BufWriter::new(File::create(path).map_err(|error| about(path, error))?);
     for operation in history {
         serde_json::to_writer(&mut file, operation).map_err(Failure::failed)?;
         file.write_all(b"\n")?;

@@ -107,7 +107,7 @@ impl Traffic {
         self.stop.cancel();
         let ended = async { while self.tasks.join_next().await.is_some() {} };
         timeout(STOP_TIMEOUT, ended).await.map_err(Failure::failed)?;
-        Ok(self.recorder.take().0)
+        Ok(self.recorder.take())
     }
 }
 

@@ -246,7 +246,7 @@ impl Running {
     fn judge(self) -> Report {
         let Targets { cluster, clients, mut counters, .. } = self.targets;
         let evidence = Evidence {
-            operations: clients.settings.recorder.take().0,
+            operations: clients.settings.recorder.take(),
             journals: cluster.journals(),
             convergences: self.convergences,
             lifetimes: clients.settings.recorder.lifetimes.lock().clone(),

@@ -6,7 +6,7 @@ use super::events::Event;
 use super::{GROUP, MessageRun, MessageRunKind};
 use crate::checks::findings::{CheckResults, Judged};
 use crate::checks::messages;
-use crate::judge::Judgement;
+use crate::judge::{HISTORY_FULL, Judgement};
 use crate::verdict::Counters;
 
 /// What is promised, the checks of it, and what they judge. These promises have no numbers.
@@ -66,6 +66,9 @@ pub fn judge(run: &MessageRun) -> Judgement {
             results.doubt(check, "there was nothing to judge");
         }
         results.add(check, found);
+    }
+    if history.len() >= run.scenario.operations_max {
+        results.doubt("recovery", HISTORY_FULL);
     }
     let struck: BTreeSet<&str> = run.faults.iter().map(|fault| &*fault.process).collect();
     if !logs.values().flat_map(BTreeMap::keys).any(|process| struck.contains(&**process)) {

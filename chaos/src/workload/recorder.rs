@@ -29,7 +29,6 @@ pub struct Recorder {
 #[derive(Debug, Default)]
 struct Recorded {
     operations: Vec<Operation>,
-    dropped: u64,
     /// The latest time that was given out.
     latest: Duration,
 }
@@ -62,8 +61,6 @@ impl Recorder {
         let mut history = self.history.lock();
         if history.operations.len() < self.operations_max.saturating_add(UNDER_WAY) {
             history.operations.push(operation);
-        } else {
-            history.dropped += 1;
         }
     }
 
@@ -82,10 +79,8 @@ impl Recorder {
         self.count() >= self.operations_max
     }
 
-    /// Takes all operations, and says how many were dropped.
-    #[must_use]
-    pub fn take(&self) -> (Vec<Operation>, u64) {
-        let mut history = self.history.lock();
-        (std::mem::take(&mut history.operations), history.dropped)
+    /// Takes all operations.
+    pub fn take(&self) -> Vec<Operation> {
+        std::mem::take(&mut self.history.lock().operations)
     }
 }

@@ -93,3 +93,11 @@ fn a_run_without_journals_writes_sends_or_faults_is_no_pass() {
         }
     }
 }
+
+#[test]
+fn a_run_that_a_full_history_has_ended_is_no_pass() {
+    let mut run = crate::run::Run { evidence: good_run(), ..Default::default() };
+    run.scenario.operations_max = run.evidence.operations.len();
+    let doubts = crate::judge::judge(&run).doubts;
+    assert!(doubts.iter().any(|doubt| doubt.text.contains("operations-max")), "{doubts:?}");
+}
