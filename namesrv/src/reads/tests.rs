@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{Consistency, ReadOptions, RouteAnswers, WaitForChange};
 use crate::errors::{ServiceError, Unavailable};
-use crate::fake_log::{Rounds, Scene, registration};
+use crate::fake_log::{Rounds, Scene, master, registration, unregistration};
 use crate::routes::command::RouteCommand;
 
 type Reading = JoinHandle<Result<RouteAnswers, ServiceError>>;
@@ -93,6 +93,29 @@ async fn a_wait_implies_min_index() {
     pause().await;
     assert!(next > ahead && !waiting.is_finished(), "T has not changed");
     waiting.abort();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_wait_ends_when_its_route_changes_with_too_many_others_to_list() {
+    let (scene, other) = (Scene::new(), Scene::new());
+    let names: Vec<String> = (0..2_000).map(|number| format!("A{number}")).collect();
+    let topics: Vec<&str> = names.iter().map(String::as_str).chain(["T"]).collect();
+    let changes: [&dyn Fn(); 3] = [
+        &|| _ = scene.put("a", 1, &topics),
+        &|| _ = scene.log.apply(unregistration(master("a"))),
+        &|| {
+            ["b", "c", "d", "e"].into_iter().for_each(|name| _ = other.put(name, 1, &["T"]));
+            scene.log.install_snapshot_of(&other.log);
+        },
+    ];
+    for change in changes {
+        let waiting = scene.wait(Consistency::Local, scene.log.last_index());
+        pause().await;
+        assert!(!waiting.is_finished());
+        change();
+        pause().await;
+        assert!(waiting.is_finished());
+    }
 }
 
 #[tokio::test(start_paused = true)]

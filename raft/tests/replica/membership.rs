@@ -35,6 +35,7 @@ async fn no_change_is_made_that_needs_a_replica_that_is_down() {
         (lead.remove(2, soon()).await.unwrap_err(), "lag behind: replica 3."),
         (lead.promote(4, soon()).await.unwrap_err(), "lag behind: replica 3 and replica 4."),
         (lead.transfer(3, soon()).await.unwrap_err(), "replica 3 does not answer"),
+        (lead.transfer(4, soon()).await.unwrap_err(), "replica 4 does not vote"),
     ] {
         assert!(matches!(&error, MemberError::Refused(why) if why.contains(words)), "{error}");
     }

@@ -13,14 +13,19 @@ async fn a_directory_serves_its_replica_again_and_no_other() {
     nodes.remove(0).stop().await;
     let mut config = Config { node_id: 2, ..cluster.config(1) };
     config.peers.insert(2, "127.0.0.1:1".into());
-    let other = cluster.start_in(config, &cluster.path(1), new_port().0).await;
-    assert_contains(&other.err().expect("it is refused"), &["replica 1's"]);
+    let renamed = Config { cluster_name: "other".into(), ..cluster.config(1) };
+    for (config, why) in [(config, "replica 1's"), (renamed, "belongs to the cluster named")] {
+        let other = cluster.start_in(config, &cluster.path(1), new_port().0).await;
+        assert_contains(&other.err().expect("it is refused"), &[why]);
+    }
 
     let again = cluster.start(1).await;
     // The data comes from its own disk, before any election.
     assert_eq!(again.values(), ["before"]);
     assert!(again.replica.status().initialized);
     again.until_read(&["before"]).await;
+    let refused = again.replica.remove(1, soon()).await.unwrap_err();
+    assert_contains(&refused.to_string(), &["the last one that votes"]);
 }
 
 /// `--peers` matters only for the bootstrap. Later the membership has the address of a member.

@@ -9,7 +9,7 @@ use super::super::forwarding::UNREADABLE_CALL;
 use super::*;
 use crate::access::{AccessChange, AccessMode, AccessRole, Identity, Need};
 use crate::alarms::SECRETS_KEY;
-use crate::answers::{ModeChange, StockRenewal, StockRenewalAnswer};
+use crate::answers::{ModeChange, QueueChange, StockRenewal, StockRenewalAnswer, TopicChange};
 use crate::fake_log::secrets_key_file;
 
 /// A replica whose secrets key consists of this byte.
@@ -232,6 +232,28 @@ async fn an_upgrade_is_finished_when_all_members_are_new() {
     pair.follower_log.set_peer(Arc::new(first_release));
     let old_leader = pair.follower.by_operator().finish_upgrade(deadline).await;
     refused_with(old_leader.expect_err("it cannot read it"), 503, "the leader runs an earlier");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_of_the_first_release_changes_the_routes_and_all_brokers_are_missing() {
+    let pair = Pair::new();
+    let leader = call_handler(&pair.leader);
+    pair.follower_log.set_peer(Arc::new(move |from, call| {
+        match decode::<Envelope>(&call).expect("a call").request {
+            Request::PutTopic { .. } | Request::DeleteTopic { .. } => leader(from, call),
+            _ => first_release(from, call),
+        }
+    }));
+    for log in [&pair.leader_log, &pair.follower_log] {
+        log.apply(RouteCommand::Register(registration("a", 1, &["T"])));
+    }
+    let put = TopicChange::Put([("a".to_owned(), QueueChange::default())].into());
+    for (topic, change, is_routed) in [("U", put, true), ("T", TopicChange::Delete, false)] {
+        let (operator, deadline) = (pair.follower.by_operator(), pair.follower.deadline());
+        let changed = operator.change_topic(topic.into(), change, deadline).await.expect(topic);
+        assert!(changed.missing[0].reason.contains("earlier release"), "{changed:?}");
+        assert_eq!(pair.leader.published.load().tables.topic(topic).is_some(), is_routed);
+    }
 }
 
 #[tokio::test(start_paused = true)]

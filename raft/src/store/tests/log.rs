@@ -19,6 +19,7 @@ use crate::disk::simulated::{Loss, SimulatedDisk};
 use crate::disk::{Disk, Table, VALUE_BYTES_MAX};
 use crate::store::Store;
 use crate::store::identity::Home;
+use crate::store::record::head_key;
 use crate::types::{Entry, TypeConfig, Vote, log_id};
 
 fn entries(indices: std::ops::Range<u64>, bytes: usize) -> Vec<Entry> {
@@ -55,9 +56,10 @@ async fn entries_of_any_size_come_back_from_tail_and_disk() {
 
 #[tokio::test(start_paused = true)]
 async fn reads_that_span_disk_and_tail_have_no_hole_and_bounded_steps() {
-    // More than the tail holds, by count.
+    // More than the tail holds, by count. It keeps a whole batch until the next one comes.
     let count = 10_000;
-    let (_, mut store) = holding(entries(0..count, 300)).await;
+    let (disk, mut store) = holding(entries(0..count - 1, 300)).await;
+    append(&mut store.log, entries(count - 1..count, 300)).await.expect("appended");
     let read = store.log.try_get_log_entries(1_000..9_500).await.expect("read");
     assert!((1_000..9_500).eq(read.iter().map(|entry| entry.log_id.index)));
     for start in [0, 1_500, 1_800, 5_000] {
@@ -68,10 +70,15 @@ async fn reads_that_span_disk_and_tail_have_no_hole_and_bounded_steps() {
     let streamed = store.log.entries_stream(700..9_000).await;
     let streamed: Vec<_> = streamed.map(|entry| entry.expect("read").log_id.index).collect().await;
     assert!((700..9_000).eq(streamed));
+    disk.damage(Table::Log, &head_key(0), |value| value[20] ^= 1);
+    store.log.try_get_log_entries(0..1).await.expect_err("it is read from the disk");
 
-    let (_, mut big) = holding(entries(0..10, 700_000)).await;
-    let read = big.log.limited_get_log_entries(0, 10).await.expect("read");
-    assert_eq!(read.len(), 2, "a step ends once it has a mebibyte");
+    let (_, mut big) = holding(entries(0..30, 700_000)).await;
+    append(&mut big.log, entries(30..31, 1)).await.expect("appended");
+    for start in 0..10 {
+        let read = big.log.limited_get_log_entries(start, 31).await.expect("read");
+        assert_eq!(read, entries(start..start + 2, 700_000), "a step ends once it has a mebibyte");
+    }
     let (_, mut huge) = holding(vec![entry(1, 0, 10), entry(1, 1, 33 << 20)]).await;
     assert_eq!(huge.log.limited_get_log_entries(0, 2).await.expect("read").len(), 1);
 }

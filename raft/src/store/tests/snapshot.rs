@@ -177,6 +177,17 @@ async fn a_damaged_snapshot_is_refused_and_nothing_of_it_is_seen() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_snapshot_that_gives_other_tables_than_it_was_made_of_is_refused() {
+    let (_, _store, mut machine) = filled(10).await;
+    let mut built = machine.get_snapshot_builder().await.build_snapshot().await.expect("built");
+    built.snapshot.header.tables_digest ^= 1;
+    let (mut follower, published) = toy::machine(&toy::fresh().await.1);
+    let error = follower.install_snapshot(&built.meta, built.snapshot).await.unwrap_err();
+    assert!(error.to_string().contains("its tables have digest"), "{error}");
+    assert_eq!(*published.lock(), Default::default(), "nothing was published");
+}
+
+#[tokio::test(start_paused = true)]
 async fn sections_of_every_size_survive_the_cutting() {
     let mut sizes: Vec<usize> = (0..40).collect();
     for around in [CHUNK_BYTES_MAX, 2 * CHUNK_BYTES_MAX] {

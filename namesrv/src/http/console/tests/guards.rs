@@ -44,6 +44,16 @@ async fn each_action_needs_the_login_its_token_and_our_host_and_origin() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn forms_are_bounded() {
+    let scene = ConsoleScene::new().await;
+    let (long, names) = ("x".repeat(40_000), Vec::from_iter((0..33).map(|n| n.to_string())));
+    let many = Vec::from_iter(names.iter().map(|name| (&**name, "")));
+    for form in [&[("next", &*long)][..], &[("token", &long[..5_000])], &many] {
+        assert_eq!(scene.post(&Browser::new(), LOGIN, form).await.status, 413);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_login_is_a_strict_cookie_and_leads_only_to_our_own_pages() {
     let scene = ConsoleScene::new().await;
     let log_in = async |browser: &Browser, token: &str, next: &str| {
