@@ -15,7 +15,8 @@ mod shown;
 use std::time::Duration;
 
 use signpost_client::types::{
-    AccessMode, AccessStatus, CredentialEntry, NewProof, PutAccessMode, Refusals, SigningKey,
+    AccessMode, AccessRole, AccessStatus, CredentialEntry, NewProof, PutAccessMode, Refusals,
+    SigningKey,
 };
 use signpost_client::{Client, ReadMode};
 
@@ -42,6 +43,9 @@ pub(crate) async fn run(options: &AccessArgs, format: Format) -> Result<u8, Fail
         }
         AccessAction::Add { name, allowed, proof } => {
             let credential = allowed.credential()?;
+            if proof.network.is_some() && credential.role != AccessRole::Broker {
+                return Err(Failure::usage("--network: a network proves only the role broker"));
+            }
             // A typing error must not change the role of somebody else's credential.
             if find(&client, name).await?.is_some() {
                 return Err(Failure::failed(format!(
@@ -51,13 +55,16 @@ pub(crate) async fn run(options: &AccessArgs, format: Format) -> Result<u8, Fail
             let prepared = PreparedProof::prepare(name, proof, SecretKind::Token)?;
             let put = client.put_credential(name, &credential).await;
             put.map_err(|error| prepared.not_added(error, false))?;
-            give(&client, name, &prepared, format).await?;
+            let left = format!("the credential is added; `revoke {name}` removes it");
+            give(&client, name, &prepared, format).await.map_err(|why| why.with_line(left))?;
         }
         AccessAction::Change { name, allowed } => {
             let credential = allowed.credential()?;
             let before = present(&client, name).await?.role;
             let written = client.put_credential(name, &credential).await?.value;
-            said(written, format!("{name} has the role {}, after {before}", credential.role))?;
+            let (role, brokers) = (credential.role, credential.brokers.join(", "));
+            let scope = if brokers.is_empty() { brokers } else { format!(" for {brokers}") };
+            said(written, format!("{name} has the role {role}{scope} (its role was {before})"))?;
         }
         AccessAction::Rotate { name, proof } => rotate(&client, name, proof, format).await?,
         AccessAction::Revoke { name, proof: Some(label) } => {
@@ -191,7 +198,7 @@ async fn give(
 ) -> Result<(), Failure> {
     let added = client.add_proof(name, &prepared.proof).await.map_err(|error| {
         let advice = if error.is_definite() {
-            "does not have this proof: `rotate`, with the same options for the proof, tries again"
+            "does not have this proof: `rotate` tries again, with this proof or another one"
         } else {
             "may have this proof: `list` shows that"
         };

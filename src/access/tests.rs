@@ -103,6 +103,9 @@ async fn the_file_of_a_secret_that_was_not_accepted_goes_and_one_that_may_be_val
     assert_eq!(failure.code, FAILED);
     assert!(failure.message.contains("`rotate`") && !stage.file("ci").exists(), "{failure}");
 
+    let nothing_asked = stage.run("add ci --role admin --network 10.0.0.0/8", &[]).await;
+    assert_eq!(nothing_asked.expect_err("only for brokers").code, USAGE);
+
     let unknown = [status(&[]), written(), problem(504, "unknown")];
     let failure = stage.run("add ci --role admin --out DIR/ci", &unknown).await.expect_err("lost");
     assert_eq!((failure.code, stage.file("ci").exists()), (UNKNOWN, true));

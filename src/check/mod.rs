@@ -34,8 +34,8 @@ pub(crate) enum ConfigAction {
 
 /// Says whether services would start with a configuration file, and what they would run with
 ///
-/// Reads the file, the environment and further options as the services do, and tells all that is
-/// wrong at once. Then looks at what a start would find out later: the data directory, names of
+/// Reads the file, the environment and further options as the services do, and tells what is
+/// wrong, several things at once where it can. Then looks at what a start would find out later: the data directory, names of
 /// hosts. Nothing is started, written or connected to. Options that systemd's units give
 /// (--node-id, --name, --data-dir) may be missing.
 ///
@@ -132,7 +132,7 @@ async fn judge(service: &'static str, mut args: Vec<OsString>) -> Verdict {
         match settings::read_without(&args, &refused) {
             Ok(Settings { mut cli, values, .. }) => {
                 options.get_or_insert_with(|| values.clone());
-                let Some(problem) = problem_of(&mut cli.command, &found).await else {
+                let Some(problem) = problem_of(&mut cli.command, &mut found).await else {
                     surroundings::look(&cli.command, &mut found).await;
                     break;
                 };
@@ -169,7 +169,7 @@ async fn judge(service: &'static str, mut args: Vec<OsString>) -> Verdict {
 }
 
 /// What the service itself would have against its options.
-async fn problem_of(command: &mut Command, found: &Verdict) -> Option<String> {
+async fn problem_of(command: &mut Command, found: &mut Verdict) -> Option<String> {
     match command {
         Command::Namesrv(options) => {
             // A replica that was added later may have a file without peers.
@@ -185,7 +185,10 @@ async fn problem_of(command: &mut Command, found: &Verdict) -> Option<String> {
         Command::Broker(options) => {
             let mut config = serve::broker::prepare(options).await;
             // Where the broker starts, hosts may be resolved that are not here: those are doubtful only.
-            if config.as_ref().is_err_and(|why| why.code != USAGE) {
+            if let Some(why) = config.as_ref().err().filter(|why| why.code != USAGE) {
+                if !found.warnings.contains(&why.message) {
+                    found.warnings.push(why.message.clone());
+                }
                 options.config.advertise = Some(options.config.listen.clone());
                 config = serve::broker::prepare(options).await;
                 options.config.advertise = None;

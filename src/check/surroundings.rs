@@ -64,8 +64,7 @@ async fn of_replica(options: &namesrv::NamesrvArgs, found: &mut Verdict) {
     let count = options.peers.len();
     if !options.join && count > 0 && count.is_multiple_of(2) {
         found.warnings.push(format!(
-            "peers: {count} replicas can lose {}, no more than {} can: take an odd number",
-            count / 2 - 1,
+            "peers: {count} replicas survive no more failures than {} would: take an odd number",
             count - 1
         ));
     }

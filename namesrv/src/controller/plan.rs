@@ -144,6 +144,10 @@ pub(super) fn why_no_master(group: &Group, evidence: &GroupEvidence) -> Option<S
     let warning = unlisted.map_or(String::new(), |Heard { beat, .. }| {
         format!(". First start broker {} at {}: it has the latest log", beat.id, beat.address)
     });
+    let left = match evidence.heard.is_empty() {
+        true => ". If its master runs without a group now, run `signpost groups clean NAME`",
+        false => "",
+    };
     Some(match &group.mastership {
         Mastership::Held(master) => {
             let is_needed = |id: &&u64| *id == master || evidence.master_end(group).is_some();
@@ -172,7 +176,7 @@ pub(super) fn why_no_master(group: &Group, evidence: &GroupEvidence) -> Option<S
         ),
         Mastership::Unknown => format!(
             "it was restored or cleaned, or had another controller, and it is not known which was the master. A master that still \
-             runs will register. If none does, or more than one, start all members, and choose the one with the latest log with {FORCE}{warning}"
+             runs will register. If none does, or more than one, start all members, and choose the one with the latest log with {FORCE}{warning}{left}"
         ),
     })
 }
