@@ -299,10 +299,12 @@ impl Service {
             return Ok(None);
         };
         let removal_blocked = self.topics.block_removal(&message.topic);
-        if removal_blocked.is_err()
-            || self.deletions.is_deleted_since(&message.topic, message.physical_offset)
-        {
-            tracing::debug!(topic = message.topic, "a delayed message's topic has gone");
+        if self.deletions.is_deleted_since(&message.topic, message.physical_offset) {
+            tracing::debug!(topic = message.topic, "a delayed message's topic was deleted");
+            return Ok(None);
+        }
+        if removal_blocked.is_err() {
+            tracing::warn!(topic = message.topic, "a delayed message's topic is unknown: dropped");
             return Ok(None);
         }
         // The topic may have lost queues meanwhile, and nobody would read the message there.

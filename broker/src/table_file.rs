@@ -132,8 +132,17 @@ impl<T: Table> TableFile<T> {
         what: &'static str,
         prepare: impl FnOnce(&mut T) -> bool,
     ) -> io::Result<Self> {
+        // The table is always written before its changes. Going on without it would overwrite them.
+        let changes = changes_of(&path);
+        if !path.try_exists()? && changes.metadata().is_ok_and(|file| file.len() > 0) {
+            let (path, changes) = (path.display(), changes.display());
+            let why = format!(
+                "{path} is missing: put it back, or move {changes} away to begin with an empty {what}"
+            );
+            return Err(io::Error::new(io::ErrorKind::NotFound, why));
+        }
         let mut table: T = read(&path, what)?;
-        let changes_bytes = take_changes(&mut table, &changes_of(&path))?;
+        let changes_bytes = take_changes(&mut table, &changes)?;
         if prepare(&mut table) {
             write(&path, &table)?;
         }

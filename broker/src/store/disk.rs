@@ -61,7 +61,7 @@ pub(crate) trait DiskFile: FileExt + Send + Sync + 'static {
     /// Drops the file from the page cache, so that further reads see what is on the disk. After a failed sync the cache
     /// may hold data that never reached the disk. Data that was written and not synced yet may stay in the cache.
     fn forget_cache(&self) -> io::Result<()>;
-    /// Tells this file from another one that has got its name.
+    /// Identifies the file, so that a replacement with the same name is noticed.
     fn inode(&self) -> io::Result<u64>;
 
     /// Fills the buffer, or reads up to the end of the file. Returns how many bytes were read.

@@ -71,8 +71,8 @@ pub enum StoreError {
     #[error(
         "the commit log is damaged at offset {offset} (file {file}): {reason}; acknowledged messages \
          follow, so nothing was cut. If the broker's file `checkpoint` was renamed, rename it back: the \
-         broker then starts, and passes over what cannot be read. Else restore the file from a complete copy, \
-         or move all that is in the data directory elsewhere to start empty"
+         broker then starts, and passes over what cannot be read. If you have put a segment back, or want to go on \
+         with an older copy, rename `checkpoint`. Else restore the file from a complete copy, or move all that is in the data directory elsewhere to start empty"
     )]
     Damaged {
         /// Name of the segment file.
@@ -82,11 +82,12 @@ pub enum StoreError {
         /// What is wrong there.
         reason: String,
     },
-    /// The log was written under another identity. Nothing has been changed.
+    /// The log was written under another identity. It is unchanged.
     #[error(
-        "the commit log was written with \"logId\": {log_id} at offset {offset}, and identity.json has another one, so \
-         nothing was cut. If identity.json was lost or replaced, put it back, or write that logId into it. If this broker \
-         was in a group, put its file `replica` back. Else move all that is in the data directory elsewhere to start empty"
+        "identity.json does not belong to the commit log, which has \"logId\": {log_id} at offset {offset}. The log is \
+         unchanged. If identity.json was lost, a start has made a new one: put the former one back, or write that logId \
+         into the new one. If this broker was in a group, put its file `replica` back. Else move all that is in the data \
+         directory elsewhere to start empty"
     )]
     OtherLog {
         /// Offset of the first commit mark with that id.

@@ -96,10 +96,9 @@ impl Store {
         {
             tracing::info!("no checkpoint that fits: rebuilding queues and index from the log");
         }
-        // A member must not claim messages that it lacks: it could be elected in place of one that has them.
+        // A broker must not go on after messages that it lacks. A member could even be elected in place of one that has them.
         let newest = derived.queues.read().all().map(|(.., queue)| queue.last_physical).max();
-        if let Some(newest) = newest.filter(|at| replica.is_some() && (log_min..from).contains(at))
-        {
+        if let Some(newest) = newest.filter(|at| (log_min..from).contains(at)) {
             require_message_at(&*disk, newest)?;
         }
         let mut on_batch =

@@ -189,12 +189,12 @@ impl Scan<'_> {
                 let Some((mark, log_id)) = Mark::of(&message, self.offset) else {
                     return Ok(Some("a commit mark is malformed".to_owned()));
                 };
-                if (mark.batch_start, mark.crc) != (self.batch_start, self.crc.clone().finalize()) {
-                    return Ok(Some("the batch is not what its mark says".to_owned()));
-                }
-                // The batch is whole, so no interrupted write has left it.
+                // The id is covered by a checksum, so an interrupted write cannot have changed it.
                 if log_id != self.log_id {
                     return Err(StoreError::OtherLog { offset: self.offset, log_id });
+                }
+                if (mark.batch_start, mark.crc) != (self.batch_start, self.crc.clone().finalize()) {
+                    return Ok(Some("the batch is not what its mark says".to_owned()));
                 }
                 self.end_batch(end, on_batch)?;
             } else {

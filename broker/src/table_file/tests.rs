@@ -42,6 +42,18 @@ async fn a_change_writes_as_much_to_a_large_table_as_to_a_small_one() {
 }
 
 #[tokio::test]
+async fn changes_without_their_table_are_refused() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("numbers.json");
+    let file = open(&path).unwrap();
+    for number in 0..2 {
+        file.set("one", Some(number)).await.unwrap();
+    }
+    std::fs::remove_file(&path).unwrap();
+    assert!(open(&path).is_err_and(|error| error.to_string().contains("numbers.json is missing")));
+}
+
+#[tokio::test]
 async fn changes_stay_whenever_the_process_ends() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("numbers.json");

@@ -78,6 +78,18 @@ async fn a_missing_or_short_segment_is_an_error() {
 }
 
 #[tokio::test]
+async fn an_older_copy_of_the_log_is_refused_until_the_checkpoint_is_removed() {
+    let (disk, store) = filled(OPTIONS, 3).await;
+    let older = log_bytes(&disk, 0, 0, OPTIONS.segment_bytes as usize);
+    send(&store, 3..5).await;
+    store.close();
+    overwrite(&disk, 0, 0, &older);
+    assert_contains(&refused_as_damaged(&disk, OPTIONS), &["an older copy"]);
+    disk.wipe("checkpoint");
+    assert_eq!(open(&disk, OPTIONS).1.messages, 3);
+}
+
+#[tokio::test]
 async fn a_log_that_was_written_under_another_id_is_refused_and_not_cut() {
     let (disk, store) = filled(OPTIONS, 5).await;
     store.close();
