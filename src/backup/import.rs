@@ -131,17 +131,18 @@ fn parse(text: &str) -> Result<Document, String> {
     }
 }
 
-/// Brokers of another installation often have other names. That is said before anything is written.
+/// Brokers of another installation often have other names, and without a master a topic's settings may not be known. That
+/// is said before anything is written.
 async fn check_brokers(client: &Client, document: &Document) -> Result<(), Failure> {
-    let clusters = client.clusters(ReadMode::Linearizable).await?.value.clusters;
-    let known: BTreeSet<&String> = clusters.values().flatten().collect();
+    let brokers = client.brokers(ReadMode::Linearizable).await?.value.brokers;
+    let known: BTreeSet<_> = brokers.iter().filter(|it| it.id == 0).map(|it| &it.name).collect();
     let named: BTreeSet<&String> = document.topics.0.values().flat_map(|on| on.0.keys()).collect();
     let unknown: Vec<_> = named.difference(&known).collect();
     if unknown.is_empty() {
         return Ok(());
     }
     Err(Failure::failed(format!(
-        "nothing is imported, because these brokers are not registered: {unknown:?}. Start them, or change the file"
+        "nothing is imported, because these brokers have no registered master: {unknown:?}. Start them, or change the file"
     )))
 }
 
@@ -207,7 +208,7 @@ mod tests {
         let answer =
             |status, body: &str| Scripted { body: body.into(), ..Scripted::status(status) };
         let lost = answer(504, r#"{"status":504,"reason":"unknown"}"#);
-        replica.script(0, [answer(200, r#"{"clusters":{}}"#), lost]);
+        replica.script(0, [answer(200, r#"{"brokers":[]}"#), lost]);
         let line = format!("{} --force --namesrv {namesrv}", file.path().display());
         assert_eq!(run(&parse_args(&line), Format::Json).await.expect_err("lost").code, UNKNOWN);
     }

@@ -58,10 +58,11 @@ impl AdmittedCaller {
         change: TopicChange,
         deadline: Instant,
     ) -> Result<TopicChanged, ServiceError> {
-        let tables = &self.service().reads().view_unchecked().tables;
+        let tables = &self.service().reads().latest(deadline).await?.tables;
+        system::refuse(tables, &topic)?;
         let (brokers, written) = match change {
             TopicChange::Put(changes) => {
-                let brokers = settings::changed(tables, &topic, &changes);
+                let brokers = settings::changed(tables, &topic, &changes)?;
                 let names = brokers.keys().cloned().collect();
                 (names, self.put_topic(topic, brokers, deadline).await?)
             }
@@ -113,17 +114,7 @@ impl LockedTopic<'_> {
         if let Some(unknown) = changes.keys().find(|name| tables.broker(name).is_none()) {
             return Err(ServiceError::NotFound(Missing::Broker(unknown.clone())));
         }
-        let is_unknown = |name: &&BrokerName| {
-            !self.left.contains_key(*name) && settings::are_unknown(tables, topic, name)
-        };
-        if let Some(name) = changes.keys().find(is_unknown) {
-            let why = format!(
-                "{name} has only slaves, so its settings of {topic} are not known, and this could hide messages: \
-                 start its master, or name only the other brokers"
-            );
-            return Err(Unavailable::Refused(why).into());
-        }
-        let brokers = settings::changed(tables, topic, changes);
+        let brokers = settings::changed(tables, topic, changes)?;
         let reaches = self.reaches(tables, brokers.keys().collect()).await;
         let missing = self.delete_former(&reaches).await?;
 

@@ -7,32 +7,43 @@ use signpost_remoting::perm::WRITE;
 
 use super::pending;
 use crate::answers::QueueChange;
+use crate::errors::{ServiceError, Unavailable};
 use crate::routes::RouteTables;
 use crate::routes::command::{BrokerName, QueueConfig};
 use crate::routes::content::topic_hash;
 
-/// The topic's queues on each of these brokers after the change.
+/// The topic's queues on each of these brokers after the change. Fails if its present queues on one are not known.
 pub(crate) fn changed(
     tables: &RouteTables,
     topic: &str,
     changes: &BTreeMap<BrokerName, QueueChange>,
-) -> BTreeMap<BrokerName, QueueConfig> {
+) -> Result<BTreeMap<BrokerName, QueueConfig>, ServiceError> {
+    if let Some(name) = changes.keys().find(|name| are_unknown(tables, topic, name)) {
+        let why = format!(
+            "{name} has no master, so the settings of {topic} there are not known, and a change could hide \
+             messages: start its master, or name only the other brokers"
+        );
+        return Err(Unavailable::Refused(why).into());
+    }
     let present =
         |broker: &str| routed(tables, topic, broker).or_else(|| waiting(tables, topic, broker));
     let merge = |(broker, change): (&BrokerName, _)| {
         (broker.clone(), merged(present(broker).as_ref(), change))
     };
-    changes.iter().map(merge).collect()
+    Ok(changes.iter().map(merge).collect())
 }
 
 /// Whether an absent master may have the topic with settings that no route shows. That is so if its slave has started
 /// before it, because slaves bring no queues.
-pub(super) fn are_unknown(tables: &RouteTables, topic: &str, broker: &str) -> bool {
+fn are_unknown(tables: &RouteTables, topic: &str, broker: &str) -> bool {
     let is_listed = tables.registrations_of(broker).any(|slave| slave.content.get(topic).is_some());
-    // A new slave lists nothing. Without the topic that each master has under its own name, the routes lack the master's
-    // other topics too. Then one that other brokers have is probably among them.
-    let is_likely = tables.queue(broker, broker).is_none() && tables.topic(topic).is_some();
-    tables.live_master(broker).is_none()
+    // Embedded slaves and new ones list nothing. Each master registers a topic that is named after it. If the routes lack
+    // that one, they lack its other topics too.
+    let is_likely = tables.queue(broker, broker).is_none()
+        && (tables.group(broker).is_some() || tables.topic(topic).is_some());
+    tables.broker(broker).is_some()
+        && !tables.has_master(broker)
+        && !pending::of_topic(tables, topic).contains_key(broker)
         && tables.queue(topic, broker).is_none()
         && (is_listed || is_likely)
 }

@@ -391,7 +391,7 @@ async fn a_topic_is_not_reset_where_a_slave_has_started_before_its_master() {
     }
     for topic in ["T", "U"] {
         let refused = scene.change(topic, put("a", None)).await.expect_err(topic);
-        assert!(refused.to_string().contains("a has only slaves"), "{refused}");
+        assert!(refused.to_string().contains("a has no master"), "{refused}");
     }
     assert!(!scene.is_routed("T") && !scene.is_pending());
     scene.change("new", put("a", None)).await.expect("the master gets it when it is back");

@@ -34,7 +34,7 @@ async fn an_edited_export_is_imported_into_another_cluster_with_one_replica_down
         fs::write(&file, document.to_string()).expect("written");
         cluster.signpost(&format!("backup import {} {PATIENT}", file.display())).await
     };
-    import(&document).await.exits(1, &["not registered: [\"broker-a\"]"]);
+    import(&document).await.exits(1, &["no registered master: [\"broker-a\"]"]);
     assert_eq!(export(&cluster).await, json!({ "format": 1, "kv": {}, "topics": {} }));
 
     document["topics"]["orders"] = json!({ "broker-b": queues });

@@ -254,6 +254,12 @@ async fn a_leader_of_the_first_release_changes_the_routes_and_all_brokers_are_mi
         assert!(changed.missing[0].reason.contains("earlier release"), "{changed:?}");
         assert_eq!(pair.leader.published.load().tables.topic(topic).is_some(), is_routed);
     }
+    let (operator, deadline) = (pair.follower.by_operator(), pair.follower.deadline());
+    let system = operator.change_topic("TBW102".into(), TopicChange::Delete, deadline).await;
+    refused_with(system.expect_err("brokers need it"), 400, "system topic");
+    pair.follower_log.set_rounds(Rounds::Hold);
+    let stale = operator.change_topic("T".into(), TopicChange::Delete, deadline).await;
+    assert_eq!(stale, Err(Unavailable::NoQuorum.into()), "its tables may be stale");
 }
 
 #[tokio::test(start_paused = true)]

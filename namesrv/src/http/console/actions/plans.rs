@@ -89,7 +89,7 @@ pub(super) fn put_topic(fields: &Fields, tables: &RouteTables) -> Checked<Plan> 
         brokers(fields, tables, topic)?.into_iter().map(|name| (name.to_owned(), settings));
     let changes = queue_changes(ChangeTopic { brokers: brokers.collect() })?;
 
-    let (row, after) = (tables.topic(topic), changed_queues(tables, topic, &changes));
+    let (row, after) = (tables.topic(topic), changed_queues(tables, topic, &changes)?);
     let before = |broker: &str| row.and_then(|row| row.queue(broker)).map(|row| &row.queues);
     let hides_messages = |(broker, new): (&String, &QueueConfig)| {
         new.read_queues < new.write_queues
