@@ -51,7 +51,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: A broker group of {{ $labels.job }} has no master, and takes no messages.
-          description: "`signpost groups` says which one, and what to do."
+          description: "`signpost cluster status` names the group. See `signpost groups`; if it shows a live master, read that broker's log."
 
       - alert: SignpostAlarm
         expr: signpost_alarm{kind!="no-quorum", kind!="mass-expiry", kind!="group-without-master"} == 1

@@ -122,11 +122,16 @@ impl Member {
         }
     }
 
-    /// Waits until the data directory can be written. Until then each attempt to lead would only add an epoch to the log.
-    /// On a full disk it uses the reserve, because slaves can get in sync, and replace it, only after it has led.
+    /// Waits until the data directory can be written. An earlier attempt to lead would fail, and add an epoch to the log.
+    /// On a full disk it frees the reserve: only after this member has led can a slave get in sync and take over.
     async fn wait_until_writable(&self, service: &Service) {
         sleep(AGAIN.1).await;
+        let mut warned = Instant::now();
         while let Err(error) = self.next_incarnation().await {
+            if warned.elapsed() >= WARN_EVERY {
+                tracing::error!(%error, "this broker has no role until it can write identity.json");
+                warned = Instant::now();
+            }
             if matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) {
                 // If this fails, somebody has to make room.
                 let _ = service.store.free_reserve().await;

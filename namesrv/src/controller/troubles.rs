@@ -11,6 +11,9 @@ use tokio::time::Instant;
 use super::calls::GroupState;
 use crate::alarms::{Alarms, GROUP_WITH_ONE_COPY, GROUP_WITHOUT_MASTER};
 use crate::answers::name_some;
+use crate::routes::RouteTables;
+use crate::routes::command::BrokerKey;
+use crate::routes::group::Group;
 use crate::service::NameService;
 
 /// A group that begins, or a master that restarts, raises no alarm.
@@ -37,15 +40,16 @@ impl Troubles {
     pub(super) fn follow(&mut self, service: &NameService, looked_at: &[GroupState]) {
         let (tables, alarms) = (&service.reads.view_unchecked().tables, &service.alarms);
         let without = looked_at.iter().filter(|state| state.why_no_master().is_some());
-        // An elected master that cannot take its role sends heartbeats, but only its slaves register.
-        let has_only_slaves =
-            |name: &str| tables.broker(name).is_some() && !tables.has_master(name);
-        let elected = tables.groups().filter(|(_, group)| group.master().is_some());
-        let stuck = elected.map(|(name, _)| &**name).filter(|name| has_only_slaves(name));
-        let without =
-            without.map(|state| &*state.name).chain(stuck).collect::<BTreeSet<_>>().into_iter();
-        let advice = "no master that serves; `signpost groups` says what helps, or else the elected master's log";
-        self.update(without, WITHOUT_MASTER_FOR, advice, (alarms, GROUP_WITHOUT_MASTER));
+        let stuck = tables.groups().filter(|(name, group)| is_master_stuck(tables, name, group));
+        let without: BTreeSet<&str> =
+            without.map(|state| &*state.name).chain(stuck.map(|(name, _)| &**name)).collect();
+        let advice = "no master that serves; see `signpost groups`. If it shows a live master, read that broker's log";
+        self.update(
+            without.into_iter(),
+            WITHOUT_MASTER_FOR,
+            advice,
+            (alarms, GROUP_WITHOUT_MASTER),
+        );
         let alone =
             tables.groups().filter(|(_, group)| group.in_sync.len() == 1).map(|(name, _)| &**name);
         let advice = "no slave is in sync, so none can replace the master; `signpost groups` shows the slaves";
@@ -85,6 +89,15 @@ impl Troubles {
         }
         trouble.said = detail;
     }
+}
+
+/// Whether a master is elected but not registered. One that cannot take its role still sends heartbeats. Groups that
+/// register only at other name servers do not count.
+fn is_master_stuck(tables: &RouteTables, name: &str, group: &Group) -> bool {
+    let master = || BrokerKey { cluster: group.cluster.clone(), name: name.to_owned(), id: 0 };
+    group.master().is_some()
+        && !tables.has_master(name)
+        && (tables.broker(name).is_some() || tables.fence(&master()).is_some())
 }
 
 impl NameService {

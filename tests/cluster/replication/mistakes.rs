@@ -102,16 +102,29 @@ async fn explain_names_no_dead_master_as_a_target() {
 
 #[tokio::test]
 async fn an_elected_member_that_cannot_write_raises_an_alarm_and_leads_when_it_can() {
-    let (cluster, mut master, slave) = pair("").await;
+    let (cluster, mut master, slave) = pair("--lease-ttl 3s").await;
     until("the slave is listed", || registered(&cluster, &slave)).await;
     let obstacle = slave.data_dir.join("identity.json.new");
     std::fs::create_dir(&obstacle).expect("made");
     master.stop().await;
-    master.start("");
-    let names = cluster.client();
+    let (names, gone) =
+        (cluster.client(), async || registered(&cluster, &slave).await.err().ok_or("not yet"));
+    until("nobody is registered", gone).await;
     let is_it = |alarm: &Alarm| alarm.kind == "group-without-master";
     until_seen("an alarm", || names.alarms(), |seen| seen.value.alarms.iter().any(is_it)).await;
     assert_eq!(led_by(&cluster, slave.address, 1).await.master_epoch, 2, "it asks for no more");
     std::fs::remove_dir(&obstacle).expect("removed");
-    led_by(&cluster, slave.address, 2).await;
+    until("it is registered", || registered(&cluster, &slave)).await;
+}
+
+#[tokio::test]
+async fn a_topic_is_not_changed_while_only_the_slave_has_started_again() {
+    let (cluster, mut master, mut slave) = pair("").await;
+    slave.stop().await;
+    master.stop().await;
+    cluster.until_routed(TOPIC, false).await;
+    slave.start("");
+    until("the slave is listed", || registered(&cluster, &slave)).await;
+    let refused = cluster.signpost(&format!("topic create {TOPIC} --perm 6")).await;
+    refused.exits(1, &["broker-a has no master"]);
 }
