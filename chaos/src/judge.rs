@@ -24,7 +24,7 @@ const COMMIT: Duration = Duration::from_secs(1);
 const UNSEEN_BREAK: Duration = Duration::from_secs(1);
 /// The value of the replicas' option `brake-share` with which the mass-expiry brake never holds.
 const NO_BRAKE: &str = "1.0";
-/// Why a run says nothing about the rest of its duration.
+/// The doubt about a run that has ended early because its history was full.
 pub(crate) const HISTORY_FULL: &str = "the history became full, which ends a run: raise the scenario's operations-max, or shorten the run";
 
 /// What came of a run. By default nothing is known.

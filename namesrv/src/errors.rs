@@ -237,7 +237,7 @@ impl From<AccessConflict> for ServiceError {
                 Self::invalid("proof", format!("another one: {label} belongs to {credential}"))
             }
             AccessConflict::NetworkProvesBrokersOnly { credential } => {
-                let expected = format!("broker, because a network is to prove who {credential} is");
+                let expected = format!("broker, because {credential} is identified by a network");
                 Self::invalid("role", expected)
             }
         }

@@ -44,7 +44,7 @@ pub(crate) async fn run(options: &AccessArgs, format: Format) -> Result<u8, Fail
         AccessAction::Add { name, allowed, proof } => {
             let credential = allowed.credential()?;
             if proof.network.is_some() && credential.role != AccessRole::Broker {
-                return Err(Failure::usage("--network: a network proves only the role broker"));
+                return Err(Failure::usage("--network works only with --role broker"));
             }
             // A typing error must not change the role of somebody else's credential.
             if find(&client, name).await?.is_some() {

@@ -119,7 +119,10 @@ pub(crate) async fn other_topic(client: &Client, topic: &str) -> String {
     let slips =
         |other: String| (strsim::damerau_levenshtein(&other.to_lowercase(), &wanted), other);
     let nearest = topics.map(slips).filter(|(slips, _)| *slips <= slips_max).min();
-    nearest.map(|(_, other)| format!("; did you mean {other}?")).unwrap_or_default()
+    nearest
+        .filter(|(_, other)| other != topic)
+        .map(|(_, other)| format!("; did you mean {other}?"))
+        .unwrap_or_default()
 }
 
 impl Target {

@@ -76,7 +76,7 @@ pub(crate) struct ProduceArgs {
     #[arg(long, value_name = "KEY")]
     pub(crate) order_key: Option<String>,
     /// Deliver later: 1 is 1s, then 5s 10s 30s 1m 2m 3m 4m 5m 6m 7m 8m 9m 10m 20m 30m 1h, 18 is 2h
-    #[arg(long, value_name = "LEVEL", conflicts_with = "batch", value_parser = clap::value_parser!(u32).range(1..=18))]
+    #[arg(long, value_name = "LEVEL", value_parser = clap::value_parser!(u32).range(1..=18))]
     pub(crate) delay_level: Option<u32>,
     /// How bodies of 4 KiB and more are compressed; batches never are
     #[arg(long, value_enum, value_name = "CODEC", default_value = "zlib")]

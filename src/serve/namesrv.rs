@@ -80,12 +80,12 @@ pub(crate) struct NamesrvArgs {
     pub(crate) join: bool,
     /// Where clients reach the HTTP API [default: the host of this replica's entry in --peers, and
     /// the port of --http-addr]. The others learn it when this replica joins or starts. A wildcard
-    /// host and port 0 stand for the defaults
+    /// host means the default host, and port 0 the default port
     #[arg(long, value_name = "HOST:PORT", value_parser = parse_host_port)]
     pub(crate) http_advertise: Option<String>,
     /// Where stock programs reach --remoting-addr, for the address server (/rocketmq/nsaddr over
     /// HTTP) [default: the host of --http-advertise, and the port of --remoting-addr]. A wildcard
-    /// host and port 0 stand for the defaults
+    /// host means the default host, and port 0 the default port
     #[arg(long, value_name = "HOST:PORT", value_parser = parse_host_port)]
     pub(crate) remoting_advertise: Option<String>,
     #[command(flatten)]
