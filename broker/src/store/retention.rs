@@ -15,7 +15,6 @@ use super::derived::{Derived, queue_directory};
 use super::disk::Space;
 use super::flush::SyncProgress;
 use super::queues::ENTRY_BYTES;
-use super::writer::Writer;
 use super::{IoContext, LOG_DIRECTORY, Store, StoreError, segment};
 use crate::durable;
 
@@ -124,8 +123,7 @@ impl Store {
 
     /// Makes the room of the reserve available. [`Self::clean`] restores it when there is enough room.
     pub(crate) async fn free_reserve(&self) -> Result<(), StoreError> {
-        let free = |writer: &mut Writer| writer.derived.files.remove(RESERVE_DIRECTORY, 0);
-        self.in_writer(move |writer| free(writer).context("free the reserve")).await
+        self.in_writer(|writer| writer.derived.free_reserve()).await
     }
 
     /// Restores the reserve, and returns the used share of the disk with it.
@@ -173,7 +171,7 @@ impl Store {
     /// Removes the segments before a log offset, at which a segment must begin.
     fn drop_before(&self, log_offset: u64) -> Result<(), StoreError> {
         let had_room = self.append_ends(log_offset)?;
-        self.reader.0.derived.files.remove(RESERVE_DIRECTORY, 0).context("free the reserve")?;
+        self.reader.0.derived.free_reserve()?;
         let task = Task::Run(Box::new(move |checkpointer| checkpointer.drop_before(log_offset)));
         checkpointer::ask(&self.checkpointer, task)?;
         // Until the log has room for the ends, only the checkpoint keeps them.
@@ -186,6 +184,10 @@ impl Store {
 }
 
 impl Derived {
+    fn free_reserve(&self) -> Result<(), StoreError> {
+        self.files.remove(RESERVE_DIRECTORY, 0).context("free the reserve")
+    }
+
     /// Makes the log begin at a new offset, and each queue at its first message from there on. When a checkpoint has
     /// noted that, it removes the files before: segments, queue files and index files.
     pub(super) fn drop_before(&self, log_offset: u64, log: &SyncProgress) -> io::Result<()> {
