@@ -41,7 +41,7 @@ use crate::running::{self, Exit, Listeners, RegistrationMode};
 use crate::schedule::Schedule;
 use crate::service::Service;
 use crate::store::disk::FileDisk;
-use crate::store::{Recovery, Store, StoreError};
+use crate::store::{LOG_DIRECTORY, Recovery, Store, StoreError};
 use crate::topics::TopicFile;
 
 const HA_PORT_ADVICE: &str = "by default slaves are served at the port after --listen: choose another one \
@@ -218,13 +218,18 @@ fn open(
     let (now_ms, slave_reads_behind) = (clock::wall_ms(), config.slave_reads_limit()?);
     let (data_dir, lock) = DataDir::open(&config, now_ms.unsigned_abs())?;
     let file = |name: &str| config.data_dir.join(name);
-    let topics = TopicFile::open(file("topics.json"), &config, changes)?;
-    let attributes = TopicAttributes::open(file("topicAttributes.json"))?;
-    let groups = Groups::open(file("subscriptionGroup.json"), config.groups_max)?;
-    let offsets = Arc::new(Offsets::open(file("consumerOffset.json"))?);
+    let mut parts = vec![LOG_DIRECTORY];
+    let mut part = |name| {
+        parts.push(name);
+        file(name)
+    };
+    let topics = TopicFile::open(part("topics.json"), &config, changes)?;
+    let attributes = TopicAttributes::open(part("topicAttributes.json"))?;
+    let groups = Groups::open(part("subscriptionGroup.json"), config.groups_max)?;
+    let offsets = Arc::new(Offsets::open(part("consumerOffset.json"))?);
     let clock = Arc::new(Clock::open(file("clock"))?);
     let levels_ms = config.delay_levels_ms();
-    let mut schedule = Schedule::open(file("delayOffset.json"), levels_ms, clock.clone())?;
+    let mut schedule = Schedule::open(part("delayOffset.json"), levels_ms, clock.clone())?;
     let name_replicas = name_replicas::remember(file("nameReplicas.json"), names.clone())?;
 
     let held_per_connection = config.in_flight_max - config.in_flight_max / 4;
@@ -243,7 +248,8 @@ fn open(
         offsets.write();
     }
     let log_start = store.reader().stats().log_start;
-    let deletions = Deletions::open(file("deletedTopics.json"), log_start, recovery.end_offset)?;
+    let deletions = Deletions::open(part("deletedTopics.json"), log_start, recovery.end_offset)?;
+    data_dir.require(&parts)?;
     let service = Service {
         data_dir: Arc::new(data_dir),
         clock,

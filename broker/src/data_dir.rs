@@ -50,6 +50,11 @@ pub enum DataDirError {
         /// Its member id.
         id: u64,
     },
+    /// It lacks a part that an earlier start has had. Going on without it would lose messages, or repeat them.
+    #[error(
+        "{0} is missing: put it back, or remove its name from `parts` in identity.json to go on with an empty one"
+    )]
+    Missing(PathBuf),
     /// No number above the last incarnation is left.
     #[error("the last incarnation {0} leaves none above it: repair `incarnation` in identity.json")]
     NoIncarnation(u64),
@@ -81,6 +86,9 @@ struct Identity {
     /// Those before it, the last one last.
     #[serde(default)]
     former: Vec<u64>,
+    /// The files and directories that a start must find.
+    #[serde(default)]
+    parts: Vec<String>,
 }
 
 /// A data directory, and the processes that have had it. A registration of theirs is this broker's own.
@@ -109,6 +117,10 @@ impl DataDir {
             let theirs = format!("{}/{}/{}", identity.cluster, identity.name, identity.id);
             let ours = format!("{}/{}/{}", config.cluster, config.name, config.id);
             return Err(DataDirError::OtherBroker { path: path.clone(), theirs, ours });
+        }
+        let mut parts = identity.parts.iter().map(|name| path.join(name));
+        if let Some(part) = parts.find(|part| matches!(part.try_exists(), Ok(false))) {
+            return Err(DataDirError::Missing(part));
         }
         if identity.id != config.id && !identity.has_left && config.replicate.is_none() {
             if !config.leave_group {
@@ -154,6 +166,15 @@ impl DataDir {
     /// Stores the member id that the name cluster has given.
     pub(crate) fn become_member(&self, id: u64) -> io::Result<()> {
         self.change(|identity| Identity { id, has_left: false, ..identity })
+    }
+
+    /// Stores the names of files and directories that exist now, and that later starts must find.
+    pub(crate) fn require(&self, parts: &[&str]) -> io::Result<()> {
+        if self.identity.lock().parts == parts {
+            return Ok(());
+        }
+        let parts = parts.iter().map(ToString::to_string).collect();
+        self.change(|identity| Identity { parts, ..identity })
     }
 
     fn change(&self, change: impl FnOnce(Identity) -> Identity) -> io::Result<()> {

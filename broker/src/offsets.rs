@@ -91,7 +91,7 @@ fn key(topic: &str, group: &str) -> String {
 impl Offsets {
     /// Reads the offsets, none if there is no file yet.
     pub(crate) fn open(path: PathBuf) -> io::Result<Self> {
-        let table: OffsetTable = table_file::read(&path, "table of offsets")?;
+        let table: OffsetTable = table_file::read_or_create(&path, "table of offsets")?;
         let count = table.offset_table.values().map(BTreeMap::len).sum();
         let has_resets = AtomicBool::new(!table.resets.is_empty());
         let state = Mutex::new(OffsetsState { table, count, ..OffsetsState::default() });

@@ -73,7 +73,7 @@ pub(crate) struct Beginning {
 
 impl Schedule {
     pub(crate) fn open(path: PathBuf, levels_ms: Vec<i64>, clock: Arc<Clock>) -> io::Result<Self> {
-        table_file::read::<DeliveryProgress>(&path, WHAT)?;
+        table_file::read_or_create::<DeliveryProgress>(&path, WHAT)?;
         let started =
             Beginning { log_end: 0, clock_ms: clock.opened_ms, wall_ms: clock::wall_ms() };
         Ok(Self { path, levels_ms, clock, started, taken_over: Mutex::default() })

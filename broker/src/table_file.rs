@@ -141,7 +141,7 @@ impl<T: Table> TableFile<T> {
             );
             return Err(io::Error::new(io::ErrorKind::NotFound, why));
         }
-        let mut table: T = read(&path, what)?;
+        let mut table: T = read_or_create(&path, what)?;
         let changes_bytes = take_changes(&mut table, &changes)?;
         if prepare(&mut table) {
             write(&path, &table)?;
@@ -319,9 +319,22 @@ fn take_changes<T: Table>(table: &mut T, path: &Path) -> io::Result<u64> {
 pub(crate) fn read<T: Default + DeserializeOwned>(path: &Path, what: &str) -> io::Result<T> {
     let Some(text) = durable::if_found(std::fs::read(path))? else { return Ok(T::default()) };
     serde_json::from_slice(&text).map_err(|error| {
-        let what = format!("{} is not a {what}: {error}", path.display());
+        let advice =
+            "repair it, restore it from a copy, or move it away to go on without its content";
+        let what = format!("{} is not a {what} ({error}): {advice}", path.display());
         io::Error::new(io::ErrorKind::InvalidData, what)
     })
+}
+
+/// Reads a table, or writes an empty one. So a later start can tell a lost table from one that was never used.
+pub(crate) fn read_or_create<T>(path: &Path, what: &str) -> io::Result<T>
+where
+    T: Default + Serialize + DeserializeOwned,
+{
+    if !path.try_exists()? {
+        write(path, &T::default())?;
+    }
+    read(path, what)
 }
 
 /// Replaces the file, and returns how many bytes it has.

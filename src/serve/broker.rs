@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clap::Args;
 use signpost_broker::store::StoreError;
-use signpost_broker::{Broker, BrokerConfig, Exit, StartError};
+use signpost_broker::{Broker, BrokerConfig, DataDirError, Exit, StartError};
 use signpost_client::{Client, Dial, Options as ClientOptions};
 use signpost_tls::{PortSecurity, TlsKeys};
 use tokio::net::lookup_host;
@@ -88,9 +88,8 @@ pub(crate) async fn run(options: &BrokerArgs) -> Result<u8, Failure> {
     let started = Broker::start_with(config, names, security).await;
     let mut broker = started.map_err(|error| match error {
         StartError::Config(_) | StartError::Namesrv(_) => Failure::usage(error),
-        StartError::Store(StoreError::Damaged { .. } | StoreError::OtherLog { .. }) => {
-            Failure::cannot_go_on(error)
-        }
+        StartError::Store(StoreError::Damaged { .. } | StoreError::OtherLog { .. })
+        | StartError::DataDir(DataDirError::Missing(_)) => Failure::cannot_go_on(error),
         error => Failure::failed(error),
     })?;
     // It serves clients that know it even while the name cluster is down, so its start does not wait for that.

@@ -5,7 +5,7 @@ use signpost_remoting::response;
 use signpost_testkit::assert_contains;
 use signpost_testkit::wait::PATIENCE;
 
-use crate::support::{Stage, text, topic_fields};
+use crate::support::{Stage, text, topic_fields, try_start};
 
 #[tokio::test]
 async fn a_group_goes_on_from_where_it_is_set_whether_it_is_there_or_not() {
@@ -161,4 +161,23 @@ async fn the_broker_shares_queues_out_for_consumers_that_ask_it() {
     // A stock broker can register any number of queues.
     stage.names.set_route("T", &route.replace(":2", ":100000"));
     assert_eq!(text(&share("c1", "AVG", "T").await).matches("PULL").count(), (65_535 + 3) / 2);
+}
+
+#[tokio::test]
+async fn a_start_names_a_missing_part_until_it_is_put_back_or_given_up() {
+    let stage = Stage::with_messages("T", 0, &["kept"]).await;
+    let Stage { names, broker, directory, config, .. } = stage;
+    assert!(broker.shutdown().await.is_clean());
+    let file = |name| directory.path().join(name);
+    for name in ["commitlog", "topics.json", "consumerOffset.json", "delayOffset.json"] {
+        std::fs::rename(file(name), file("moved")).unwrap();
+        let error = try_start(&config).await.err().expect("a part is missing");
+        assert_contains(&error.to_string(), &[&format!("{name} is missing"), "`parts`"]);
+        std::fs::rename(file("moved"), file(name)).unwrap();
+    }
+    let identity = std::fs::read_to_string(file("identity.json")).unwrap();
+    std::fs::write(file("identity.json"), identity.replace("\"delayOffset.json\",", "")).unwrap();
+    std::fs::remove_file(file("delayOffset.json")).unwrap();
+    let stage = Stage::start_on(names, directory, &[]).await;
+    assert_eq!(stage.consumer(&["T"]).await.pull("T", 0, 0).await.bodies(), ["kept"]);
 }
