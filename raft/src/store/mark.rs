@@ -21,7 +21,7 @@ use crate::codec;
 use crate::disk::{Disk, MARK_BYTES_MAX, Table};
 use crate::types::{LogId, Vote};
 
-const KEY: &[u8] = b"mark";
+pub(super) const KEY: &[u8] = b"mark";
 
 /// What a disk must hold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

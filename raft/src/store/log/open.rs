@@ -10,7 +10,7 @@ use crate::disk::{Disk, FailStopDisk, Table};
 use crate::machine::Index;
 use crate::store::damaged;
 use crate::store::entries::Entries;
-use crate::store::mark::Mark;
+use crate::store::mark::{self, Mark};
 use crate::store::record::{DiskLogId, DiskVote, Meta, get_meta, head_key, number_at};
 use crate::types::LogId;
 
@@ -42,15 +42,22 @@ impl RaftLog {
         Ok(RaftLog { disk, contents: contents.into(), writing, large_entries, syncs })
     }
 
-    /// Checks that the snapshot covers all purged entries.
+    /// Checks that the snapshot covers all purged entries, and that it or the log has the last committed one.
     ///
     /// # Errors
-    /// `InvalidData` when it is not.
+    /// `InvalidData` when an entry is missing.
     pub(in crate::store) fn check_against_snapshot(
         &self,
         snapshot: Option<LogId>,
     ) -> io::Result<()> {
-        let purged = self.contents.lock().purged;
+        let LogContents { purged, committed, last, .. } = *self.contents.lock();
+        // Log ids compare by term first, so the mark of another log may have passed its check.
+        if committed > snapshot && committed.index() > last.index() {
+            let (committed, last) = (display(committed), display(last));
+            let what =
+                format!("it says that entry {committed} is committed, but the log ends at {last}");
+            return Err(damaged(Table::Meta, mark::KEY, what));
+        }
         if purged > snapshot {
             let (purged, snapshot) = (display(purged), display(snapshot));
             let what = format!(

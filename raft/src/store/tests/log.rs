@@ -168,6 +168,17 @@ async fn a_log_that_was_purged_beyond_its_snapshot_is_refused() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_mark_of_a_longer_log_of_an_earlier_term_is_refused() {
+    let (other, mut store) = holding(entries(0..10, 10)).await;
+    store.log.save_committed(Some(log_id(1, 9))).await.expect("saved");
+    append(&mut store.log, entries(10..11, 10)).await.expect("appended");
+    let (disk, _store) = holding(vec![entry(2, 0, 10)]).await;
+    let disk = disk.crash(Loss::Kept);
+    disk.put_mark(&other.mark().expect("it has one")).expect("written");
+    assert_contains(&refusal(disk).await, &["entry 9 is committed, but the log ends at 0"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_record_of_a_later_version_asks_for_the_later_program() {
     let (disk, store) = toy::fresh().await;
     let key = b"identity";
