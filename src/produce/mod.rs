@@ -262,7 +262,7 @@ impl Job {
     async fn next(&self) -> io::Result<Option<Vec<Message>>> {
         let next = async {
             let (messages, before) = self.take().await?;
-            if let Some(spacing) = self.spacing {
+            if let Some(spacing) = self.spacing.filter(|_| !messages.is_empty()) {
                 sleep_until(self.begun + spacing.mul_f64(before as f64)).await;
             }
             Ok((!messages.is_empty()).then_some(messages))

@@ -28,6 +28,8 @@ async fn a_file_with_an_order_key_keeps_its_order_however_it_is_sent() {
         let shown = cluster.signpost(&format!("consume {topic} -o json")).await.ok();
         assert!(bodies(&shown) == lines, "{how}: not in the order of the file");
     }
+    // It ends with its last batch, and not when the next one would be due.
+    cluster.produce_once("batch --batch 600 --count 600 --rate 1").await;
 
     broker.kill();
     let line = "produce plain --order-key customer-7 --batch 2 --count 5 --send-timeout 300ms";
