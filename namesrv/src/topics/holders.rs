@@ -102,8 +102,8 @@ impl NameService {
             }
             Some(socket) if self.may_call(master, socket).await => return Reach::Calls(socket),
             Some(_) => format!(
-                "replicas may not call {address}: none of its connections came from there, and \
-                 --probe-networks does not name it"
+                "replicas may not call {address}: no connection from there is known, and --probe-networks \
+                 does not name it. If it has only just registered, try again in a few seconds"
             ),
         };
         match master.protocol {
