@@ -169,6 +169,9 @@ impl ConnectionTable {
         let is_next_epoch = history.latest < Some(epoch);
         history.latest = history.latest.max(Some(epoch));
         let Some(connection) = self.connections.get_mut(&id) else {
+            // Another host than this connection's may be that of an earlier process.
+            let host = self.origins.of_ended(id).map(|(host, _)| host);
+            history.listen_host.take_if(|known| is_next_epoch && Some(*known) != host);
             history.end(EndedConnections { last: id, epoch, by_broker: false, heard: now });
             self.unreported.insert(key.clone());
             return true;
@@ -180,7 +183,7 @@ impl ConnectionTable {
                 broker.latest = Some((epoch, now));
             }
             let (host, registered) = (Some(connection.host), host_of(&broker.address));
-            if history.listen_host != host && registered == host {
+            if history.listen_host != host && registered == host && history.latest == Some(epoch) {
                 history.listen_host = host;
                 is_news = true;
             } else if is_next_epoch && ![registered, host].contains(&history.listen_host) {
@@ -214,7 +217,7 @@ impl ConnectionTable {
         if has_ended
             && let Some((host, _)) = self.origins.of_ended(id)
             && host_of(address) == Some(host)
-            && let Some(history) = self.brokers.get_mut(key)
+            && let Some(history) = self.brokers.get_mut(key).filter(|of| of.latest == Some(epoch))
         {
             history.listen_host = Some(host);
             self.cursor.record(history);

@@ -149,8 +149,8 @@ fn the_broker_must_have_closed_all_connections_that_renewed_an_epoch_in_any_orde
     // One of an earlier epoch has no say in a later one.
     let mut scene = TableScene::joined(50);
     scene.table.ended(1, false, None);
-    scene.join(2, 60);
-    scene.table.ended(2, true, None);
+    [(2, 60), (3, 60), (4, 50)].into_iter().for_each(|(id, epoch)| scene.join(id, epoch));
+    (2..=4).for_each(|id| _ = scene.table.ended(id, id != 4, None));
     assert_eq!(scene.state(), ClosedByBroker { epoch: 60 });
 }
 
@@ -178,6 +178,21 @@ fn what_is_acknowledged_after_its_connection_ended_is_reported_too() {
     assert!(scene.listens_at(HOST), "so that it can be dialled");
     assert_eq!(scene.unreported(), [50]);
     assert_eq!(scene.arrive(2), Some(50));
+}
+
+#[test]
+fn a_late_answer_leaves_no_host_to_dial_at_which_the_latest_process_does_not_listen() {
+    // Process 50 listens at its own host. Process 60 is elsewhere, behind a load balancer.
+    let processes = [(HOST, ADDRESS, 50), ([10, 0, 0, 99].into(), "other.test:10911", 60)];
+    for (late, has_ended) in [(1, true), (0, true), (0, false)] {
+        let (mut scene, (host, address, epoch)) = (TableScene::new(), processes[1 - late]);
+        scene.register(1, host, address, epoch);
+        let (host, address, epoch) = processes[late];
+        scene.table.arrived(2, host, &master("a"), address, scene.now);
+        has_ended.then(|| scene.table.ended(2, true, None));
+        scene.table.registered(2, &master("a"), address, epoch, scene.now);
+        assert_eq!(scene.listen_host(60), None, "{late} {has_ended}");
+    }
 }
 
 #[test]
@@ -315,6 +330,8 @@ async fn a_broker_was_heard_when_its_last_request_came() {
     };
     assert_eq!(heard(&scene, 9), (None, None));
     scene.join(1, 50);
+    scene.now += seconds(1);
+    scene.arrive(1);
     scene.now += seconds(10);
     scene.join(2, 50);
     scene.table.ended(2, true, None);
