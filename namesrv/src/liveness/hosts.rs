@@ -30,13 +30,10 @@ impl NameService {
         if hosts.get(key) == Some(&host) {
             return;
         }
-        let hosts_max = 1_024 + 2 * view.tables.registrations().len();
-        if hosts.len() >= hosts_max {
+        if hosts.len() >= 1_024 + 2 * view.tables.registrations().len() {
             hosts.retain(|key, _| view.tables.registration(key).is_some());
         }
-        if hosts.len() < hosts_max {
-            hosts.insert(key.clone(), host);
-        }
+        hosts.insert(key.clone(), host);
     }
 
     /// The host of a registration's address, if this replica's own records allow connecting to the broker there.
