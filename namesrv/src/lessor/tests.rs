@@ -1,6 +1,5 @@
 //! "How 7 is kept" (docs/GUARANTEES.md), line by line: each test fails when its line is taken out.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
@@ -45,12 +44,10 @@ impl Scene {
 
     /// A broker that renews every 30 s and asks again a second after each failure.
     fn keep(&self, name: &str, epoch: Index) {
-        let service = Arc::clone(&self.service);
-        let heartbeat = Heartbeat { key: master(name), incarnation: Some(1), epoch };
+        let (scene, name) = (self.clone(), name.to_owned());
         tokio::spawn(async move {
             loop {
-                let deadline = service.deadline();
-                let renewed = service.by_operator().heartbeat(heartbeat.clone(), deadline).await;
+                let renewed = scene.heartbeat(&name, epoch).await.expect("no panic");
                 sleep(Duration::from_secs(if renewed.is_ok() { 30 } else { 1 })).await;
             }
         });
@@ -142,14 +139,19 @@ async fn a_new_term_gives_every_broker_its_full_ttl() {
 async fn a_deposed_leader_neither_acknowledges_nor_expires() {
     let scene = Scene::new();
     let epoch = scene.add_broker("a").await;
+    let confirm = async || scene.service.rounds.confirm(scene.deadline()).await.expect("a round");
+    let own_round = confirm().await;
     scene.log.begin_term(2, 2);
-    let round_of_another = scene.service.rounds.confirm(scene.deadline());
-    let round = round_of_another.await.expect("confirmed through the new leader");
+    let round = confirm().await;
     let heartbeat = Heartbeat { key: master("a"), incarnation: Some(1), epoch };
     let renewed = scene.service.lessor.renew(&round, &heartbeat).err();
     assert!(matches!(renewed, Some(ServiceError::Unavailable(Unavailable::NotLeader { .. }))));
     sleep(3 * TTL).await;
     assert_eq!(scene.log.expiries(), 0);
+    scene.log.begin_term(3, 1);
+    scene.service.lessor.note_round(&confirm().await);
+    let renewed = scene.service.lessor.renew(&own_round, &heartbeat);
+    assert!(matches!(renewed, Ok(super::RenewalOutcome::Outdated)), "not even if it leads again");
 }
 
 #[tokio::test(start_paused = true)]
@@ -277,12 +279,16 @@ async fn a_scan_without_a_round_breaks_the_succession() {
 
 #[tokio::test(start_paused = true)]
 async fn while_an_expiry_is_undecided_a_heartbeat_waits_and_then_hears_of_it() {
-    let (scene, epoch) = Scene::with_an_expiry_under_way().await;
-    let heartbeat = scene.heartbeat("a", epoch);
-    sleep(Duration::from_secs(1)).await;
-    assert!(!heartbeat.is_finished(), "not acknowledged before the outcome is known");
-    assert!(scene.log.decide(Decision::Apply));
-    assert_eq!(heartbeat.await.expect("no panic"), Err(ServiceError::Expired));
+    for is_elected_again in [false, true] {
+        let (scene, epoch) = Scene::with_an_expiry_under_way().await;
+        is_elected_again.then(|| scene.log.begin_term(3, 1));
+        sleep(Duration::from_secs(2)).await;
+        let heartbeat = scene.heartbeat("a", epoch);
+        sleep(Duration::from_secs(1)).await;
+        assert!(!heartbeat.is_finished(), "not acknowledged before the outcome is known");
+        assert!(scene.log.decide(Decision::Apply));
+        assert_eq!(heartbeat.await.expect("no panic"), Err(ServiceError::Expired));
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -308,18 +314,6 @@ async fn an_expiry_with_an_unknown_outcome_is_answered_503_and_a_later_round_dec
     assert_eq!(answer, Err(Unavailable::ExpiryUndecided.into()));
     let again = scene.heartbeat("a", epoch).await.expect("no panic");
     again.expect("its own round shows that the broker is still registered");
-}
-
-#[tokio::test(start_paused = true)]
-async fn an_expiry_still_under_way_stays_undecided_in_a_new_term_of_the_same_leader() {
-    let (scene, epoch) = Scene::with_an_expiry_under_way().await;
-    scene.log.begin_term(3, 1);
-    sleep(Duration::from_secs(2)).await;
-    let heartbeat = scene.heartbeat("a", epoch);
-    sleep(Duration::from_secs(1)).await;
-    assert!(!heartbeat.is_finished(), "acknowledged, it would be lost when the entry is applied");
-    assert!(scene.log.decide(Decision::Apply));
-    assert_eq!(heartbeat.await.expect("no panic"), Err(ServiceError::Expired));
 }
 
 #[tokio::test(start_paused = true)]

@@ -272,7 +272,8 @@ mod tests {
         assert_eq!(lost.take(9, start + GRACE).len(), 2, "the answer was of before");
         assert!(!lost.is_due(&master("b"), EPOCH, start + GRACE));
         lost.add_indirect(&master("a"), EPOCH + 1, start + GRACE);
-        assert!(!lost.is_due(&master("a"), EPOCH + 1, start + GRACE), "a later registration");
+        let is_due = |epoch, graces| lost.is_due(&master("a"), epoch, start + graces * GRACE);
+        assert!(!is_due(EPOCH + 1, 1) && is_due(EPOCH + 1, 2) && !is_due(EPOCH, 2), "a new epoch");
     }
 
     #[test]
@@ -291,6 +292,7 @@ mod tests {
         lost.add(&gone, EPOCH, late);
         assert_eq!(lost.next_due(), Some(asked + GRACE / FIRST_RETRY_DIVISOR));
         lost.heard(&gone, start);
+        lost.closed(&gone, EPOCH, start);
         assert_eq!(lost.next_due(), Some(asked + GRACE / FIRST_RETRY_DIVISOR), "that was before");
         lost.retry_gone(&gone, EPOCH, late);
         assert_eq!(lost.next_due(), Some(late + GRACE), "only one retry comes soon");

@@ -134,3 +134,40 @@ impl Liveness {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use signpost_raft::network::{NetworkFuture, Stream};
+
+    use super::*;
+    use crate::fake_log::{Scene, stock_master};
+    use crate::routes::command::Register;
+
+    struct FailingNetwork(ErrorKind);
+
+    impl Network for FailingNetwork {
+        fn dial<'a>(&'a self, _: &'a str) -> NetworkFuture<'a, Box<dyn Stream>> {
+            Box::pin(async { Err(self.0.into()) })
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_leader_dials_where_another_replica_may_and_only_a_refusal_is_proof() {
+        let broker = Register { address: "10.0.0.1:10911".into(), ..stock_master("a", &[]) };
+        for error in [ErrorKind::ConnectionRefused, ErrorKind::HostUnreachable] {
+            let (leader, other, key) = (Scene::new(), Scene::new(), &broker.key);
+            leader.log.set_peer_of(2, crate::service::call_handler(&other.service));
+            other.service.record_broker_host(key, Some([10, 0, 0, 1].into()));
+            for (scene, may_dial) in [(&other, true), (&leader, false)] {
+                scene.service.dial_brokers_over(Arc::new(FailingNetwork(error)));
+                scene.register_stock(broker.clone(), None).await.expect("registered");
+                let beat = scene.service.beat_of(key, broker.address.clone(), None);
+                assert_eq!(beat.is_callable, may_dial);
+            }
+            let report = [(key.clone(), leader.log.last_index())];
+            leader.service.take_report(&report, leader.deadline()).await.expect("it leads");
+            tokio::time::sleep(Duration::from_secs(5)).await;
+            assert_eq!(leader.log.expiries(), usize::from(error == ErrorKind::ConnectionRefused));
+        }
+    }
+}

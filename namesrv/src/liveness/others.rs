@@ -200,7 +200,10 @@ mod tests {
             assert_eq!(unreported(&mut others), ["both", "two"], "a new leader is told, too");
             others.return_unreported(&[(master("two"), 50)]);
             assert_eq!(unreported(&mut others), ["two"]);
-            assert!(others.is_listen_host(&master("two"), HOST), "so that it can be dialled");
+            others.forget(&master("two"), 49);
+            let hosts = [50, 51].map(|epoch| others.listen_host(&master("two"), epoch));
+            assert_eq!(hosts, [Some(HOST), None], "only this process can be dialled there");
+            assert!(others.is_listen_host(&master("two"), HOST));
             others.forget(&master("two"), 50);
             others.report_all();
             assert_eq!(unreported(&mut others), ["both"]);

@@ -59,6 +59,9 @@ async fn a_background_round_keeps_the_age_honest_on_any_replica() {
     assert_eq!((freshness.leader, freshness.term, freshness.node), (Some(2), 2, 1));
     scene.log.set_rounds(Rounds::Hold);
     sleep(Duration::from_secs(30)).await;
+    // A round does not count before this replica has applied its index.
+    scene.log.begin_applying(RouteCommand::Register(registration("a", 1, &["T"])));
+    scene.service.rounds.confirm_early(scene.deadline()).await.expect("early tables are enough");
     let aged = scene.service.rounds.freshness(0).quorum_age.expect("still known");
     assert!(aged >= Duration::from_secs(30));
 }

@@ -7,7 +7,8 @@ use super::*;
 use crate::access::{ACCESS_VERSION, Identity};
 use crate::answers::Written;
 use crate::controller::heartbeats::BROKERS_MAX;
-use crate::fake_log::{Proposals, Rounds, Scene, by, registration};
+use crate::errors::ServiceError;
+use crate::fake_log::{Calls, Proposals, Rounds, Scene, by, registration};
 use crate::log::Log as _;
 use crate::routes::command::{Register, RouteCommand};
 use crate::service::forwarding::call_handler;
@@ -18,6 +19,10 @@ fn lone_leader_of_a_pair() -> Scene {
     scene.log.apply(RouteCommand::SetClusterVersion(ACCESS_VERSION));
     scene.log.add_pair(&scene.service, "a", true);
     scene
+}
+
+async fn call(scene: &Scene, cluster: &str, call: GroupCall) -> Result<GroupState, ServiceError> {
+    scene.operator().call_group((Some(cluster.into()), "a".into()), call, scene.deadline()).await
 }
 
 #[tokio::test(start_paused = true)]
@@ -44,6 +49,8 @@ async fn members_are_heard_even_if_other_brokers_have_filled_the_table_of_heartb
     controller.hear(1, "a", Beat { cluster: "D".into(), address: "a-1:10911".into(), ..beat(1) });
     let heard = controller.heard_of(&["a".into(), "0".into(), BROKERS_MAX.to_string()]);
     assert_eq!(Vec::from_iter(heard.iter().map(Vec::len)), [2, 1, 0]);
+    controller.heartbeats.lock().sweep(3_600 * SECOND, |_| None);
+    assert!(controller.heartbeats.lock().has_room_for("b", &beat(1)), "a sweep makes room");
 }
 
 #[tokio::test(start_paused = true)]
@@ -68,10 +75,14 @@ async fn a_leader_elects_nobody_in_a_new_term_until_it_has_caught_up() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_master_is_silent_only_if_no_distant_replica_hears_it() {
-    for (is_heard, master) in [(false, 2), (true, 1)] {
+async fn silence_elects_only_if_a_majority_answers_no_replica_hears_it_and_the_brake_is_off() {
+    for (case, master) in [("silent", 2), ("heard", 1), ("no majority", 1), ("brake", 1)] {
         let [scene, second, third] = [(); 3].map(|()| lone_leader_of_a_pair());
         scene.log.set_status(|status| status.members = Scene::new().log.status().members);
+        for name in ["b", "c", "d", "e", "f"].into_iter().filter(|_| case == "brake") {
+            let missing = Register { lease_ttl_ms: 8_000, ..registration(name, 1, &[]) };
+            scene.log.apply(RouteCommand::Register(missing));
+        }
         for (id, peer, away_ms) in [(2, &second, 300), (3, &third, 400)] {
             let (answer, away) = (call_handler(&peer.service), Duration::from_millis(away_ms));
             let late =
@@ -83,9 +94,13 @@ async fn a_master_is_silent_only_if_no_distant_replica_hears_it() {
         let hear = |at: &Scene| at.service.controller.hear(0, "a", beat.clone());
         [&scene, &second, &third].into_iter().for_each(hear);
         sleep(8 * SECOND).await;
-        is_heard.then(|| hear(&third));
-        sleep(7 * SECOND).await;
-        assert_eq!(scene.tables().group("a").unwrap().master(), Some(master));
+        (case == "heard").then(|| hear(&third));
+        (case == "no majority").then(|| scene.log.set_calls(Calls::Refuse));
+        sleep(5 * SECOND).await;
+        // The leader remembers what the third replica has heard, also when that one has restarted.
+        scene.log.set_peer_of(3, call_handler(&Scene::new().service));
+        sleep(3 * SECOND).await;
+        assert_eq!(scene.tables().group("a").unwrap().master(), Some(master), "{case}");
     }
 }
 
@@ -97,9 +112,10 @@ async fn the_repeated_requests_of_brokers_that_wait_for_an_election_write_no_log
     let adopt = RouteCommand::ChangeGroup { cluster: "C".into(), name: "a".into(), change };
     scene.log.apply(by(Identity::Operator { replica: 1 }, adopt));
     let (caller, members) = (scene.operator(), [1].into());
-    let call = GroupCall::SetInSync { master: 1, master_epoch: 2, in_sync_epoch: 2, members };
-    let answer = caller.call_group::<GroupState>((None, "a".into()), call, scene.deadline()).await;
-    assert!(answer.unwrap_err().to_string().contains("not its master"));
+    let set = GroupCall::SetInSync { master: 1, master_epoch: 2, in_sync_epoch: 2, members };
+    for (cluster, why) in [("C", "not its master"), ("D", "belongs to the cluster C")] {
+        assert!(call(&scene, cluster, set.clone()).await.unwrap_err().to_string().contains(why));
+    }
     let claim = GroupCall::ClaimId { id: 2, check_code: "a-2:10911".into() };
     caller.call_group::<Written>((None, "a".into()), claim, scene.deadline()).await.unwrap();
     assert_eq!(scene.log.proposed(), []);
@@ -115,22 +131,26 @@ async fn an_awaited_master_whose_log_is_in_doubt_is_elected_only_by_force() {
     scene.log.apply(by(Identity::Operator { replica: 1 }, adopt));
     assert!(scene.tables().group("a").unwrap().may_elect(1), "it is awaited");
     for (id, force) in [(None, false), (Some(1), false), (Some(1), true)] {
-        let (caller, call) = (scene.operator(), GroupCall::Elect { id, force });
-        let answer = caller.call_group::<GroupState>((None, "a".into()), call, scene.deadline());
-        let cause = answer.await.ok().map(|state| state.group.elections[1].cause);
+        let answer = call(&scene, "C", GroupCall::Elect { id, force }).await;
+        let cause = answer.ok().map(|state| state.group.elections[1].cause);
         assert_eq!(cause, force.then_some(ElectionCause::Forced));
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_slave_that_was_silent_for_half_its_timeout_is_elected_only_by_force() {
+async fn a_slave_silent_for_half_its_timeout_is_elected_only_by_force_and_a_dead_one_is_not_added()
+{
     let scene = lone_leader_of_a_pair();
     sleep(310 * SECOND).await;
     for force in [false, true] {
-        let (caller, call) = (scene.operator(), GroupCall::Elect { id: Some(2), force });
-        let answer = caller.call_group::<GroupState>((None, "a".into()), call, scene.deadline());
-        assert_eq!(answer.await.is_ok(), force);
+        let answer = call(&scene, "C", GroupCall::Elect { id: Some(2), force }).await;
+        let cause = answer.ok().map(|state| state.group.elections[1].cause);
+        assert_eq!(cause, force.then_some(ElectionCause::Operator), "no loss is accepted");
     }
+    scene.service.controller.connection_ended(0);
+    let members = [1, 2].into();
+    let add = GroupCall::SetInSync { master: 2, master_epoch: 2, in_sync_epoch: 3, members };
+    assert!(call(&scene, "C", add).await.unwrap_err().to_string().contains("no heartbeats"));
 }
 
 #[tokio::test(start_paused = true)]
@@ -153,6 +173,7 @@ async fn a_leader_that_skips_looks_still_acts_on_each_unexpected_heartbeat() {
         sleep(3 * SECOND).await;
         let group = scene.tables().group("a").map(|of| (of.master_epoch, of.members.len()));
         assert_eq!(group, Some(epoch_and_members));
+        assert_eq!(scene.service.controller.heard_of(&["a".into()])[0].len(), epoch_and_members.1);
     }
 }
 

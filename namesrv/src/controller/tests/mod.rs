@@ -85,6 +85,7 @@ fn election(group: &Group, reports: Vec<Heard>) -> Option<(u64, ElectionCause)> 
 fn a_master_is_silent_only_if_its_silence_was_watched_everywhere() {
     let (group, silent) = (group(), Some(ElectionCause::Silent));
     let namesake = Heard { beat: Beat { cluster: "D".into(), ..beat(1) }, ..heard(1, 0) };
+    let stopping = vec![heard(1, 0), Heard { is_stopping: true, ..heard(1, 1) }];
     for (reports, leading_for, last_heard, end, why) in [
         (vec![heard(1, 10)], 0, None, silent, "a new leader has watched it as a follower"),
         (vec![heard(1, 9)], 60, None, None, "its time is not over"),
@@ -95,6 +96,7 @@ fn a_master_is_silent_only_if_its_silence_was_watched_everywhere() {
         (vec![], 9, None, None, "all replicas have restarted"),
         (vec![], 10, None, silent, "and it has not come back"),
         (vec![namesake], 10, None, silent, "a namesake"),
+        (stopping, 0, None, Some(ElectionCause::Stopped), "one replica knows that it stops"),
     ] {
         let evidence = judged(&group, reports, leading_for, last_heard);
         assert_eq!(evidence.master_end(&group), end, "{why}");
@@ -149,6 +151,7 @@ fn a_preferred_member_takes_over_when_it_is_in_sync_and_has_stayed() {
     let all = || (1..=4).map(|id| heard(id, 0)).collect();
     assert_eq!(election(&preferring(3), all()), Some((3, ElectionCause::Preferred)));
     assert_eq!(election(&preferring(3), vec![heard(1, 0), new]), None);
+    assert_eq!(election(&preferring(3), vec![closed(1, 0), heard(3, 0)]), None);
     assert_eq!((election(&preferring(4), all()), election(&preferring(1), all())), (None, None));
 }
 
@@ -211,7 +214,7 @@ fn a_slave_that_returns_with_less_of_its_log_is_not_elected() {
         ("a:2", &[(1, None)][..], 100, false, "its log is not known yet"),
         ("a:2", &[(1, None), (1, Some(100))], 120, true, "it was behind, and has lost nothing"),
         ("a:2", &[(1, Some(0)), (2, None), (2, Some(0))], 100, false, "a restart does not help"),
-        ("b:2", &[(1, Some(50))], 100, false, "an old copy at another address"),
+        ("b:2", &[(1, Some(50)), (1, Some(50))], 100, false, "an old copy at another address"),
         ("a:2", &[(1, Some(50))], 50, true, "nobody has more"),
         ("a:2", &[(1, Some(50)), (1, Some(60))], 100, true, "it has followed a master since"),
         ("a:2", &[(0, Some(50))], 100, true, "it has cut its log as a slave"),
@@ -272,6 +275,10 @@ fn the_recorded_logs_outlast_the_heartbeats_and_allow_what_a_slave_must_cut() {
     for (cause, kept) in [(ElectionCause::Gone, Some(&log(80))), (ElectionCause::Forced, None)] {
         let elected = after(&group, GroupChange::Elect { id: 3, former_epoch: 1, cause });
         assert_eq!(elected.logs.values().max(), kept);
+        let short = |id| Heard { before_start: Some(log(100)), ..with(id, 80) };
+        let evidence = GroupEvidence::new(&elected, [short(2), short(3), heard(4, 0)]);
+        let has_lost = [2, 3].map(|id| evidence.has_lost_messages(&elected, id));
+        assert_eq!(has_lost, [true, kept.is_some()], "force accepts only the new master's loss");
         assert!(Group::after(Some(&elected), (3, "C", &first), None).is_err(), "a former epoch");
     }
 }
@@ -354,6 +361,7 @@ fn the_late_end_of_a_former_connection_means_nothing() {
     for id in 0..1_000 {
         heartbeats.hear(10, "a", beat(id), SECOND);
     }
+    heartbeats.sweep(600 * SECOND, |_| None);
     assert_eq!(heartbeats.of("a", SECOND).count(), 128);
     heartbeats.hear(10, "a", reporting(9, 2, Some(200)).beat, SECOND);
     heartbeats.hear(11, "a", reporting(9, 2, None).beat, SECOND);

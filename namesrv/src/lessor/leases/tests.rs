@@ -85,7 +85,7 @@ fn reconciling_grants_what_is_missing_and_ends_what_is_gone() {
         (&same, 2, TTL),
         (&other, 3, 2 * TTL),
         // These tables are older than the lease.
-        (&newer, 8, TTL),
+        (&newer, 8, 2 * TTL),
         (&new, 4, TTL),
     ];
     let ended = leases.reconcile(alive.into_iter(), now);
@@ -100,6 +100,8 @@ fn reconciling_grants_what_is_missing_and_ends_what_is_gone() {
 fn a_later_epoch_replaces_a_lease_and_an_earlier_one_does_not() {
     let (mut leases, start) = table(&["a"]);
     leases.mark_expiring(&master("a"), 7, None);
+    assert!(!leases.mark_expiring(&master("a"), 7, None), "an expiry is proposed once");
+    assert!(leases.renew(&master("a"), 8, TTL, start));
     leases.grant(&master("a"), 9, TTL, start);
     assert!(leases.renew(&master("a"), 9, TTL, start));
     leases.grant(&master("a"), 8, seconds(1), start);
