@@ -161,9 +161,10 @@ pub fn has_legal_characters(name: &str) -> bool {
 }
 
 impl StoredMessage {
-    /// Size of the record in bytes.
+    /// Size of the record in bytes. A stock broker stores a message with a long topic as a [`MAGIC_V2`] record.
     pub fn encoded_bytes(&self) -> usize {
         FIXED_BYTES
+            + usize::from(self.topic.len() > MAX_TOPIC_BYTES)
             + host_extra_bytes(self.born_host)
             + host_extra_bytes(self.store_host)
             + self.body.len()

@@ -38,6 +38,15 @@ fn a_stock_record_is_read_and_written_byte_for_byte() {
 }
 
 #[test]
+fn a_record_with_a_long_topic_is_read_and_has_its_size() {
+    let (short, topic) = (hex(STOCK), "t".repeat(128));
+    let (start, length) = (hex("0000013e daa320ab"), [0, 128]);
+    let long = [&start, &short[8..102], &length, topic.as_bytes(), &short[112..]].concat();
+    let message = StoredMessage::decode(&mut long.clone().into()).unwrap();
+    assert_eq!((message.encoded_bytes(), message.topic), (long.len(), topic));
+}
+
+#[test]
 fn an_ipv6_record_is_written_byte_for_byte() {
     let message = StoredMessage {
         queue_offset: 7,
@@ -90,6 +99,8 @@ fn fields_too_long_for_the_layout_are_refused() {
         assert!(matches!(message.encode_into(&mut dst), Err(MessageError::TooLong { .. })));
         assert!(dst.is_empty());
     }
+    let entry = BatchMessage { flag: 0, body: good.body, properties: "p".repeat(32_768) };
+    assert!(matches!(batch::encode(&[entry]), Err(MessageError::TooLong { .. })));
 }
 
 #[test]
