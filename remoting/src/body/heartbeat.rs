@@ -211,7 +211,8 @@ mod tests {
         assert_eq!(some.tags_set, ["TagA", "TagB"]);
         assert_eq!(some.wanted_hashes(), [2_598_919, 2_598_920]);
         for all in ["*", "", " "] {
-            assert!(Subscription::of_tags("T", all).unwrap().wanted_hashes().is_empty());
+            let all = Subscription::of_tags("T", all).unwrap();
+            assert!(all.wanted_hashes().is_empty() && all.sub_string == "*", "{all:?}");
         }
         assert!(Subscription::of_tags("T", "||").is_err());
     }

@@ -83,5 +83,10 @@ mod tests {
             assert!(outbox.write_to(&mut stream, &mut limits, &mut cx).unwrap());
         }
         assert!(outbox.is_empty() && !outbox.bytes.try_reclaim(KEPT_BYTES));
+        // This stream takes all bytes and keeps some back, as TLS does.
+        let (stream, _peer) = tokio::io::duplex(1);
+        outbox.bytes.extend_from_slice(b"two");
+        outbox.write_to(&mut tokio::io::BufWriter::new(stream), &mut limits, &mut cx).unwrap();
+        assert!(outbox.bytes.is_empty() && !outbox.is_empty(), "bytes still wait for the peer");
     }
 }

@@ -149,6 +149,8 @@ fn hostile_headers_are_refused() {
         r#"{"code":"x"}"#,
         r#"{"code":{}}"#,
         r#"{"code":4294967296}"#,
+        r#"{"code":18446744073709551617}"#,
+        r#"{"extFields":{"a":-}}"#,
         r#"{"extFields":[]}"#,
         r#"{"extFields":"a"}"#,
         r#"{"extFields":{"a"}}"#,
@@ -166,7 +168,9 @@ fn hostile_headers_are_refused() {
     let _ = read_json(deep.as_bytes());
 
     let fixed = "0069 00 0199 00000001 00000000";
+    let many = (0..2000).map(|n| format!("0002 3{:X}{:02X} 00000001 31", n / 128, n % 128));
     for rest in [
+        &format!("00000000 {:08X} {}", 2000 * 9, String::from_iter(many)),
         "",
         "00000000",                              // no fields' length
         "FFFFFFFF 00000000",                     // negative remark

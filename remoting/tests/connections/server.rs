@@ -86,8 +86,10 @@ async fn a_connection_is_closed_when_nothing_moves_for_the_idle_time() {
 
 #[tokio::test(start_paused = true)]
 async fn a_peer_that_does_not_read_is_not_read_from_and_then_cut_off() {
-    let stall = 15 * SECOND;
-    let server = answering(large).start_with(|limits| limits.connection.max_unsent_bytes = 25_000);
+    let stall = 5 * SECOND;
+    let server = answering(large).start_with(|limits| {
+        (limits.connection.max_unsent_bytes, limits.connection.stall) = (25_000, stall);
+    });
     let mut raw = server.connect();
     let began = Instant::now();
     let frame = frames(&[request(11, 1)]);
@@ -109,7 +111,7 @@ async fn a_client_reads_large_answers_while_its_large_requests_wait() {
 
 #[tokio::test(start_paused = true)]
 async fn a_peer_that_does_not_end_its_frame_is_cut_off() {
-    let server = answering(echo).start();
+    let server = answering(echo).start_with(|limits| limits.connection.idle = 3_600 * SECOND);
     let mut raw = server.connect();
     let bytes = frames(&[request(11, 1)]);
     // Whole ones, each with the beginning of the next, are never too late.
@@ -195,24 +197,28 @@ async fn when_all_places_are_taken_the_most_silent_connections_make_room() {
         }
         echo(connection, request)
     })
-    .start_with(|limits| (limits.max_connections, limits.silence) = (3, Some(2 * SECOND)));
+    .start_with(|limits| (limits.max_connections, limits.silence) = (4, Some(2 * SECOND)));
     let ask = async |raw: &mut Wire, code| {
         timeout(3 * SECOND, raw.ask(request(code, 7))).await.expect("it is served")
     };
     let mut kept = server.connect();
     ask(&mut kept, 103).await;
-    let mut silent = server.connect();
-    sleep(SECOND).await;
     let mut busy = server.connect();
+    let (silent, mut new) = ([server.connect(), server.connect()], Vec::new());
     for _ in 0..10 {
         ask(&mut busy, 105).await;
         sleep(SECOND).await;
     }
     assert!(server.take_reasons().is_empty(), "nobody needs a place");
-    let mut new = server.connect();
-    ask(&mut new, 105).await;
-    assert_eq!(server.take_reasons(), [CloseReason::Drained]);
-    assert_eq!(silent.receive().await, None);
+    for mut silent in silent {
+        // Before the second one is closed, the older `busy` has been silent for long enough, too.
+        sleep(3 * SECOND).await;
+        new.push(server.connect());
+        ask(new.last_mut().unwrap(), 105).await;
+        assert_eq!(server.take_reasons(), [CloseReason::Drained]);
+        assert_eq!(timeout(SECOND, silent.receive()).await, Ok(None));
+    }
+    ask(&mut busy, 105).await;
     // The next one waits until one of those that ask has been silent for as long.
     let mut next = server.connect();
     let (begun, mut answered) = (Instant::now(), None);
@@ -223,7 +229,7 @@ async fn when_all_places_are_taken_the_most_silent_connections_make_room() {
     }
     assert!(answered.flatten().is_some());
     assert!((2 * SECOND..4 * SECOND).contains(&begun.elapsed()), "{:?}", begun.elapsed());
-    assert_eq!(new.receive().await, None);
+    assert_eq!(new[0].receive().await, None);
     ask(&mut kept, 105).await;
     ask(&mut busy, 105).await;
 }
@@ -355,8 +361,10 @@ async fn a_peer_closes_cleanly_unless_it_waits_for_an_answer_or_has_just_got_an_
 async fn requests_that_were_not_begun_count_too() {
     let mut server = answering(by_code).start_with(|limits| limits.connection.max_in_flight = 1);
     let mut raw = server.connect();
-    // In one write: while the first is being answered, the second is held.
-    raw.write(&frames(&[oneway(request(2, 1)), request(0, 2)])).await;
+    // In one write: while the first is being answered, the others are held. Only one of them needs an answer.
+    let mut held = [oneway(request(2, 1)), request(0, 2), oneway(request(0, 3)), request(0, 4)];
+    held[3].mark_response_to(4, HeaderKind::Json);
+    raw.write(&frames(&held)).await;
     sleep(SECOND).await;
     drop(raw);
     server.shut_down().await;

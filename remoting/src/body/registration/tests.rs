@@ -164,7 +164,8 @@ fn what_fastjson_takes_is_taken() {
     assert_eq!(read.topics.len(), 2);
     assert_eq!(read.mapping_infos["S"].curr_id_map, Table::from([(0, 0), (1, 1)]));
     // Nothing said of filter servers is an empty list.
-    assert_eq!(decode(513, b"{}").unwrap().filter_servers, Some(Vec::new()));
+    let empty = decode(513, br#"{"topicConfigSerializeWrapper":null}"#).unwrap();
+    assert_eq!(empty.filter_servers, Some(Vec::new()));
 }
 
 #[test]
