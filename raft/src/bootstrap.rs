@@ -186,6 +186,7 @@ mod tests {
     fn only_the_lowest_bootstraps_and_only_when_all_have_answered_that_they_are_empty() {
         let members = (1..=3).map(|id| (id, peer(id))).collect();
         assert_eq!(step(1, &[empty(2), empty(3)], false), Initialize(members));
+        assert!(matches!(step(1, &[empty(2), empty(3)], true), Wait(_)), "it was told to join");
         assert!(matches!(step(1, &[empty(2)], false), Wait(_)));
         assert!(matches!(step(2, &[empty(1), empty(3)], false), Wait(_)));
         let half = ReplicaInfo { cluster: Some(Uuid::from_u128(7)), ..empty(2) };

@@ -158,11 +158,14 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn the_end_of_a_deposed_leader_is_no_loss() {
         let contact = LeaderContact::new(SILENCE_MAX);
-        let (old, new) = (contact.connected(None), contact.connected(None));
+        let [old, frozen, new] = [None; 3].map(|process| contact.connected(process));
         old.heard(vote(1));
-        new.heard(vote(2));
+        frozen.heard(vote(2));
+        new.heard(vote(3));
         drop(old);
         assert_eq!(lost(&contact), None);
+        drop(new);
+        assert_eq!(lost(&contact), Some(vote(3)), "a deposed leader hides no loss");
     }
 
     #[tokio::test(start_paused = true)]

@@ -116,7 +116,7 @@ mod tests {
         }
         std::fs::write(&path, &whole[..BLOCK_BYTES as usize]).expect("cut");
         let file = MarkFile::open(&path).expect("opens");
-        assert_eq!(file.get().as_deref(), Some(&b"second, longer"[..]));
+        assert_eq!(found(), b"second, longer", "the file has grown again and kept its mark");
         file.put(b"third again").expect("put");
         assert_eq!(found(), b"third again");
     }

@@ -142,7 +142,7 @@ mod tests {
         damaged[20] ^= 1;
         std::fs::write(&path, damaged).expect("damaged");
         let error = read_journal(&path).expect_err("it is damaged").to_string();
-        assert!(error.contains("at byte 0"), "{error}");
+        assert!(error.contains("at byte 0 is damaged: its checksum"), "{error}");
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use futures_util::FutureExt as _;
 use signpost_raft::config::Config;
 use signpost_raft::disk::simulated::SimulatedDisk;
 use signpost_raft::members::MemberError;
@@ -29,6 +30,7 @@ async fn members_that_have_all_moved_find_each_other_by_their_settings() {
     }
     for node in &nodes {
         node.until_read(&["before", "after"]).await;
+        assert!(node.replica.failed().now_or_never().is_none(), "it takes itself for a copy");
         node.until("it knows all addresses", |status| {
             status.members.iter().all(|member| member.peer == cluster.common.peers[&member.id])
         })
@@ -52,7 +54,7 @@ async fn the_former_directory_of_a_replica_that_has_moved_does_not_run_beside_it
     let former = cluster.start_on(former_config, former_disk).await;
     let stopped = tokio::time::timeout_at(soon(), former.replica.failed()).await;
     assert!(stopped.expect("it could be elected").to_string().contains(&address));
-    assert!(futures_util::FutureExt::now_or_never(moved.replica.failed()).is_none());
+    assert!(moved.replica.failed().now_or_never().is_none());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]

@@ -75,6 +75,7 @@ async fn a_command_of_an_earlier_term_is_refused_although_the_same_replica_leads
     let earlier = lead.replica.status().term;
     take_over(lead, other).await;
     propose([other], "between").await;
+    assert_eq!(lead.propose("no").await, Err(ProposeError::NotLeader { leader: Some(other.id()) }));
     take_over(other, lead).await;
     propose([lead], "again").await;
     let (late, current, any) = tokio::join!(

@@ -69,6 +69,8 @@ async fn short_and_urgent_commands_overtake_a_waiting_long_one_and_short_ones_do
     let (_cluster, nodes) = Cluster::patient([1]).simulated().await;
     let lead = leader(&nodes).await;
     let (term, last) = (lead.replica.status().term, || lead.replica.log_counters().last_index);
+    // This one is given up before its turn, so it never enters the log.
+    assert_eq!(lead.while_paused(|| lead.propose(LONG).now_or_never()), None);
     let mut proposed = Vec::new();
     // Each step proposes its words, lets the held entry be applied, and holds the next one.
     let steps = [&[LONG][..], &[LONG, URGENT, "a"], &[], &["b"], &["c"], &[]];
@@ -83,6 +85,8 @@ async fn short_and_urgent_commands_overtake_a_waiting_long_one_and_short_ones_do
         until("it is appended", || last() >= index).await;
         throughout(Duration::from_millis(50), || async { assert_eq!(last(), index) }).await;
     }
+    let early = tokio::sync::watch::Sender::new(last());
+    lead.replica.read_index(soon(), Some(&early)).await.expect("the held entry is shown early");
     *lead.held.lock() = 0;
     try_join_all(proposed).await.expect("all are applied");
     assert_eq!(lead.values(), ["before", LONG, "a", URGENT, "b", LONG, "c"]);

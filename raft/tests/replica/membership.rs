@@ -18,6 +18,12 @@ fn is_member_4(status: &Status) -> bool {
     status.caught_up && status.includes(4)
 }
 
+#[track_caller]
+fn assert_refused<T>(result: Result<T, MemberError>, words: &str) {
+    let error = result.map(drop).expect_err(words);
+    assert!(matches!(&error, MemberError::Refused(why) if why.contains(words)), "{error}");
+}
+
 /// Voter 3 has lost its disk, and an empty replica answers at its address. Learner 4 has caught up, and is down.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn no_change_is_made_that_needs_a_replica_that_is_down() {
@@ -30,17 +36,13 @@ async fn no_change_is_made_that_needs_a_replica_that_is_down() {
     lead.add_learner(4, address, soon()).await.expect("add 4");
     learner.until("4 has data", is_member_4).await;
     learner.stop().await;
-    for (error, words) in [
-        (lead.remove(1, soon()).await.unwrap_err(), "lag behind: replica 3."),
-        (lead.remove(2, soon()).await.unwrap_err(), "lag behind: replica 3."),
-        (lead.promote(4, soon()).await.unwrap_err(), "lag behind: replica 3 and replica 4."),
-        (lead.transfer(3, soon()).await.unwrap_err(), "replica 3 does not answer"),
-        (lead.transfer(4, soon()).await.unwrap_err(), "replica 4 does not vote"),
-    ] {
-        assert!(matches!(&error, MemberError::Refused(why) if why.contains(words)), "{error}");
-    }
+    assert_refused(lead.remove(1, soon()).await, "lag behind: replica 3.");
+    assert_refused(lead.remove(2, soon()).await, "lag behind: replica 3.");
+    assert_refused(lead.promote(4, soon()).await, "lag behind: replica 3 and replica 4.");
+    assert_refused(lead.transfer(3, soon()).await, "replica 3 does not answer");
+    assert_refused(lead.transfer(4, soon()).await, "replica 4 does not vote");
     lead.remove(3, soon()).await.expect("it is down itself");
-    assert!(lead.promote(4, soon()).await.unwrap_err().to_string().contains("4 does not answer"));
+    assert_refused(lead.promote(4, soon()).await, "4 does not answer");
     propose(&nodes, "after").await;
 }
 
@@ -55,8 +57,7 @@ async fn no_transfer_and_no_removal_relies_on_a_voter_that_is_far_behind() {
     }
     let refused = lead.replica.transfer(behind, Instant::now() + Duration::from_secs(1)).await;
     assert!(matches!(refused, Err(MemberError::Refused(_))), "{refused:?}");
-    let refused = lead.replica.remove(nodes[1].id(), soon()).await;
-    assert!(matches!(refused, Err(MemberError::Refused(_))), "{refused:?}");
+    assert_refused(lead.replica.remove(nodes[1].id(), soon()).await, "no quorum");
     lead.propose("after").await.expect("it still leads");
 }
 
@@ -69,6 +70,8 @@ async fn members_can_be_changed_right_after_an_election() {
     let first = take_leader(&mut nodes).await;
     first.replica.add_learner(4, address, soon()).await.expect("add 4");
     new.until("4 has data", is_member_4).await;
+    let at_follower = nodes[0].replica.promote(4, soon()).await;
+    assert!(matches!(at_follower, Err(MemberError::NotLeader { .. })), "{at_follower:?}");
     take_over(&first, &nodes[0]).await;
     nodes[0].replica.promote(4, soon()).await.expect("promote 4");
     take_over(&nodes[0], &nodes[1]).await;
@@ -77,16 +80,21 @@ async fn members_can_be_changed_right_after_an_election() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_member_whose_addresses_would_not_fit_into_a_snapshot_is_refused() {
+async fn a_replica_that_is_unfit_or_has_its_role_already_is_refused() {
     let (cluster, nodes) = Cluster::patient([1]).simulated().await;
     let (mut config, listener, address) = cluster.joining(2);
     config.http_advertise = format!("{}:1", "x".repeat(13_000));
     let _new = cluster.open(config, SimulatedDisk::new(2), listener).await.expect("it starts");
-    let added = leader(&nodes).await.replica.add_learner(2, address, soon()).await;
-    assert!(
-        matches!(&added, Err(MemberError::Refused(why)) if why.contains("too many")),
-        "{added:?}"
-    );
+    let (other, _stranger) = Cluster::patient([3]).simulated().await;
+    let lead = &leader(&nodes).await.replica;
+    for (id, address, words) in [
+        (1, &cluster.common.peers[&1], "is a member"),
+        (2, &address, "their addresses too long"),
+        (3, &other.common.peers[&3], "already belongs to a cluster"),
+    ] {
+        assert_refused(lead.add_learner(id, address.clone(), soon()).await, words);
+    }
+    assert_refused(lead.promote(1, soon()).await, "votes already");
 }
 
 /// The leader has found the number unused. While it waits for the new replica's answer, another leader uses the number.
@@ -207,7 +215,7 @@ async fn the_leader_itself_can_be_removed_and_nobody_gets_its_number() {
     assert!(lead.replica.read_index(soon(), None).await.is_err());
     let address = cluster.common.peers[&lead.id()].clone();
     let again = leader(&nodes).await.replica.add_learner(lead.id(), address, soon()).await;
-    assert!(matches!(again, Err(MemberError::Refused(_))), "{again:?}");
+    assert_refused(again, "never given again");
 }
 
 /// Adds a learner, kills it when the leader has reached it, and removes it. Returns its disk.

@@ -19,7 +19,7 @@ use crate::disk::simulated::{Loss, SimulatedDisk};
 use crate::disk::{Disk, Table, VALUE_BYTES_MAX};
 use crate::store::Store;
 use crate::store::identity::Home;
-use crate::store::record::head_key;
+use crate::store::record::{head_key, number_at};
 use crate::types::{Entry, TypeConfig, Vote, log_id};
 
 fn entries(indices: std::ops::Range<u64>, bytes: usize) -> Vec<Entry> {
@@ -70,6 +70,11 @@ async fn reads_that_span_disk_and_tail_have_no_hole_and_bounded_steps() {
     let streamed = store.log.entries_stream(700..9_000).await;
     let streamed: Vec<_> = streamed.map(|entry| entry.expect("read").log_id.index).collect().await;
     assert!((700..9_000).eq(streamed));
+    let second_row = disk.rows().into_iter().filter(|row| row.0 == Table::Log).nth(1).unwrap().1;
+    let lost = number_at(&second_row).expect("its first entry");
+    disk.remove(Table::Log, &second_row).expect("removed");
+    store.log.limited_get_log_entries(0, count).await.expect_err("a hole in between");
+    store.log.try_get_log_entries(0..=lost).await.expect_err("a hole at the end");
     disk.damage(Table::Log, &head_key(0), |value| value[20] ^= 1);
     store.log.try_get_log_entries(0..1).await.expect_err("it is read from the disk");
 
@@ -252,6 +257,9 @@ async fn a_log_that_holds_less_than_was_acknowledged_is_refused() {
     let (table, key, _) = image.rows().into_iter().rfind(|row| row.0 == Table::Log).expect("rows");
     image.remove(table, &key).expect("removed");
     assert_contains(&refusal(image).await, &["has acknowledged", "new node id"]);
+    let image = disk.image();
+    crate::store::entries::put(&image, &[entry(1, 4, 10)]).expect("written");
+    assert_contains(&refusal(image).await, &["is older than the previous one"]);
 
     toy::open(disk.image()).await.expect("undamaged, it opens");
 }
@@ -276,6 +284,12 @@ async fn a_purge_does_not_wait_for_a_large_entry_and_survives_with_it() {
     assert_eq!(toy::read_all(&again.log).await.expect("read"), large);
     let state = again.log.get_log_state().await.expect("read");
     assert_eq!(state.last_purged_log_id, Some(log_id(1, 4)));
+
+    // A purge of entries that are not written yet must wait, or they would share a row with those after the gap.
+    let unwritten = [entry(1, 6, LARGE_BYTES), entry(1, 7, 10)];
+    again.log.append(unwritten, IOFlushed::noop()).await.expect("appended");
+    again.log.purge(log_id(1, 99)).await.expect("purged");
+    assert_eq!(again.log.counters().appended_entries, 2);
 }
 
 #[tokio::test(start_paused = true)]

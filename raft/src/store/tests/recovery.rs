@@ -52,7 +52,7 @@ async fn a_new_cluster_begins_at_the_index_of_its_tables_and_only_on_an_empty_di
     let other = new();
     assert_ne!(other.uuid(), cluster.uuid());
     let again = other.write(Arc::new(disk.image()), 41, tables.freeze(), tables.digest()).await;
-    again.expect_err("it has been used");
+    assert_eq!(again.unwrap_err().to_string(), "the disk has been used before");
     read(Arc::new(SimulatedDisk::new(2)), WordMachine::default())
         .await
         .expect_err("it has no data");

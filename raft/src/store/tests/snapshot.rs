@@ -21,7 +21,7 @@ use crate::store::journal::{Journal, read_journal};
 use crate::store::machine::MachineStore;
 use crate::store::record::Meta;
 use crate::store::snapshot::{CHUNK_BYTES_MAX, SnapshotHeader};
-use crate::types::{SnapshotMeta, log_id};
+use crate::types::log_id;
 
 /// A store whose tables hold 99 words of these many bytes each.
 async fn filled(bytes: usize) -> (SimulatedDisk, Store, MachineStore) {
@@ -151,11 +151,17 @@ async fn an_old_snapshot_stays_for_its_readers_and_goes_with_the_last() {
         read.chunk(number).expect("still there");
     }
     assert_eq!(count_rows(&disk, Table::Chunk), 2 * chunks);
-    drop(read);
-    until_true("the old one is removed", || count_rows(&disk, Table::Chunk) == chunks).await;
-    drop((store, machine));
-    tokio::time::sleep(Duration::from_secs(1)).await;
-    assert_eq!(count_rows(&disk, Table::Chunk), chunks, "closing removes nothing");
+    // A crash now leaves the old one behind, and one that is not finished.
+    let mut unfinished = store.snapshots.begin();
+    unfinished.put(b"chunk").expect("written");
+    let crashed = disk.image();
+    drop((read, unfinished, machine));
+    for (store, disk) in [(store, disk), (toy::open(crashed.clone()).await.unwrap(), crashed)] {
+        until_true("the others are removed", || count_rows(&disk, Table::Chunk) == chunks).await;
+        drop(store);
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        assert_eq!(count_rows(&disk, Table::Chunk), chunks, "closing removes nothing");
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -178,10 +184,15 @@ async fn a_damaged_snapshot_is_refused_and_nothing_of_it_is_seen() {
 
 #[tokio::test(start_paused = true)]
 async fn a_snapshot_that_gives_other_tables_than_it_was_made_of_is_refused() {
-    let (_, _store, mut machine) = filled(10).await;
+    let (_, store, mut machine) = filled(10).await;
     let mut built = machine.get_snapshot_builder().await.build_snapshot().await.expect("built");
     built.snapshot.header.tables_digest ^= 1;
     let (mut follower, published) = toy::machine(&toy::fresh().await.1);
+    let no_words = store.snapshots.build(std::iter::once(vec![0]), follower.machine.digest()).await;
+    follower.install_snapshot(&built.meta, no_words.unwrap()).await.expect_err("it has no words");
+    let mut other_stream = built.snapshot.clone();
+    other_stream.header.stream_digest ^= 1;
+    other_stream.read(|_| ()).expect_err("it is verified, also if no section is read");
     let error = follower.install_snapshot(&built.meta, built.snapshot).await.unwrap_err();
     assert!(error.to_string().contains("its tables have digest"), "{error}");
     assert_eq!(*published.lock(), Default::default(), "nothing was published");
@@ -218,9 +229,12 @@ async fn an_unknown_command_stops_the_machine() {
 async fn tables_never_go_back() {
     let (_, store, mut machine) = filled(10).await;
     assert!(apply(&mut machine, [entry(1, 99, 10)]).await.is_err(), "applied twice");
-    let data = store.snapshots.build(std::iter::empty(), 0).await.expect("built");
-    let old = SnapshotMeta { last_log_id: Some(log_id(1, 50)), ..SnapshotMeta::default() };
-    assert!(machine.install_snapshot(&old, data).await.is_err(), "an older snapshot");
+    let mut slow = machine.get_snapshot_builder().await;
+    apply(&mut machine, [entry(1, 100, 10)]).await.expect("applied");
+    machine.get_snapshot_builder().await.build_snapshot().await.expect("built");
+    let old = slow.build_snapshot().await.expect("built");
+    assert_eq!(store.snapshots.last_log_id(), Some(log_id(1, 100)), "the newer one stays");
+    assert!(machine.install_snapshot(&old.meta, old.snapshot).await.is_err(), "an older snapshot");
 }
 
 /// An empty machine that writes to this journal.
