@@ -149,7 +149,7 @@ impl Topics {
             return Cow::Borrowed(patch);
         }
         let mut patch = patch.clone();
-        patch.topics.retain(|topic, queues| queues.is_none() || !deleted.contains(topic));
+        patch.topics.retain(|topic, _| !deleted.contains(topic));
         Cow::Owned(patch)
     }
 
