@@ -264,13 +264,14 @@ mod tests {
         let reads_and_heartbeats = 2 * defaults::<Limits>().reads_waiting;
         assert!(reads_and_heartbeats < signpost_raft::rounds::WAITING_MAX, "the scanner has room");
         type Spoil = fn(&mut NodeConfig);
-        let cases: [(&str, Spoil); 9] = [
+        let cases: [(&str, Spoil); 10] = [
             ("node-id", |c| c.node_id = 0),
             ("cluster-id", |c| c.cluster_name.clear()),
             ("scan-interval", |c| c.timings.scan_interval = Duration::ZERO),
             ("lease-ttl", |c| c.timings.lease_ttl = Duration::from_secs(1_000_000)),
             ("call-timeout", |c| c.timings.call_timeout = Duration::from_secs(3600)),
             ("brake-share", |c| c.brake.share = f64::NAN),
+            ("brake-share", |c| c.brake.share = 0.0),
             ("connections", |c| c.limits.connections = 0),
             ("remoting-in-flight", |c| c.remoting.requests_in_flight = 0),
             ("remoting-read-patience", |c| c.remoting.read_patience = Duration::ZERO),

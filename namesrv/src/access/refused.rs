@@ -145,12 +145,12 @@ mod tests {
         let second = Duration::from_secs(1);
         note(&mut here, 1, "PUT", begun);
         note(&mut there, 1, "PUT", begun + second);
+        note(&mut here, 2, "PUT", begun + second);
         note(&mut there, 2, "PUT", begun);
         let now = begun + 2 * second;
         let merged = merge(here.list(now).into_iter().chain(there.list(now)));
-        assert_eq!(merged.len(), 2);
-        let RefusedCall { count, first_ms, last_ms, .. } = merged[0];
-        assert_eq!((count, first_ms, last_ms), (2, 2_000, 1_000));
+        let merged = Vec::from_iter(merged.iter().map(|of| (of.count, of.first_ms, of.last_ms)));
+        assert_eq!(merged, [(2, 2_000, 1_000); 2]);
     }
 
     #[test]

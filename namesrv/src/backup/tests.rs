@@ -38,6 +38,9 @@ fn every_flipped_byte_every_truncation_and_an_appended_byte_are_refused() {
             damaged[at] ^= flip;
             let error = Backup::read(&damaged[..]).expect_err("a flipped byte");
             assert!(error.to_string().contains("damaged"), "byte {at}: {error}");
+            // Byte 23 makes the first length huge. No memory is reserved for it.
+            assert!((at, flip) != (23, 0x80) || matches!(error, BackupError::Damaged { .. }));
+            assert_eq!(matches!(error, BackupError::NoBackup), at < 16, "byte {at}: {error}");
         }
         let error = Backup::read(&good[..at]).expect_err("a truncation");
         assert!(matches!(error, BackupError::Truncated | BackupError::NoBackup), "{at}: {error}");

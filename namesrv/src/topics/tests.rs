@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use signpost_remoting::{
     Connection, Handler, RemotingCommand, Reply, SigningKey, request, response,
 };
+use signpost_testkit::assert_contains;
 use signpost_testkit::requests::serve_at;
 use signpost_testkit::wait::until_true;
 use tokio::time::sleep;
@@ -33,6 +34,8 @@ struct Broker {
     asked: Mutex<Vec<Asked>>,
     /// It answers every change with this error.
     fails: Option<&'static str>,
+    /// It deletes topics although it `fails`.
+    deletes: bool,
     /// Its answer to the question whether it has a topic.
     lookup_code: i32,
     /// It takes only what this key has signed.
@@ -61,7 +64,8 @@ impl Handler for Broker {
             log.begin_term(3, 1);
         }
         self.asked.lock().push((asked.code, topic, field("writeQueueNums")));
-        Reply::Now(match (asked.code, self.fails) {
+        let is_spared = self.deletes && asked.code == request::DELETE_TOPIC_IN_BROKER;
+        Reply::Now(match (asked.code, self.fails.filter(|_| !is_spared)) {
             (request::GET_TOPIC_CONFIG, _) => RemotingCommand::response(self.lookup_code),
             (_, Some(remark)) => RemotingCommand::error(response::SYSTEM_ERROR, remark),
             (_, None) => RemotingCommand::response(response::SUCCESS),
@@ -108,6 +112,12 @@ impl Scene {
 
     fn is_routed(&self, topic: &str) -> bool {
         self.tables().topic(topic).is_some()
+    }
+
+    /// Whether the topic would stay in a registration of this broker.
+    fn accepts(&self, name: &str, topic: &str) -> bool {
+        let register = registration(name, 1, &[topic]);
+        self.service.topics.without_deleted(&register, true).topics.contains(topic)
     }
 
     fn is_pending(&self) -> bool {
@@ -199,9 +209,25 @@ async fn a_topic_that_is_made_anew_is_deleted_first_where_it_was_not() {
     let changed = scene.change("T", put("a", Some(8))).await.expect("made in the routes");
     assert_eq!(changed.missing.len(), 1, "{changed:?}");
     scene.change("T", put("a", None)).await.expect("it keeps the pending settings");
-    let (_, broker) = listen(&address.to_string(), Broker::default()).await;
+    let broker = Broker { fails: Some("no"), deletes: true, ..Broker::default() };
+    let (_, broker) = listen(&address.to_string(), broker).await;
+    until_true("the broker is told", || broker.asked.lock().len() >= 2).await;
+    assert_eq!(asked(&broker)[..2], [deleted("T"), created("T", 8)]);
+    assert!(scene.accepts("a", "T"));
+    let (elsewhere, broker) = listen("127.0.0.1:0", Broker::default()).await;
+    scene.log.apply(RouteCommand::Register(registered("a", 2, elsewhere, &[])));
     until_true("the broker has caught up", || !scene.is_pending()).await;
-    assert_eq!(asked(&broker), [deleted("T"), created("T", 8)]);
+    assert_eq!(asked(&broker), [created("T", 8)], "only the refused creation is repeated");
+}
+
+#[tokio::test]
+async fn a_confirmed_deletion_is_forgotten_before_the_new_topic_is_routed() {
+    let scene = Scene::on_loopback(|_| ());
+    scene.start(Broker::default(), &[]).await;
+    scene.log.apply(put_kv(PENDING_TOPICS, "T", r#"{"a":{"delete":1},"b":{"delete":1}}"#));
+    let index = scene.change("T", put("a", None)).await.expect("made").index;
+    assert!(scene.tables().kv(PENDING_TOPICS, "T").expect("b is left").modified < index);
+    assert!(scene.accepts("a", "T") && !scene.accepts("b", "T"));
 }
 
 #[tokio::test]
@@ -209,10 +235,11 @@ async fn a_deletion_is_dropped_if_the_first_release_has_routed_the_topic_again()
     let scene = Scene::on_loopback(|_| ());
     let (address, broker) = listen("127.0.0.1:0", Broker::default()).await;
     let stock = Register { address: address.to_string(), ..stock_master("a", &["T", "U"]) };
-    scene.register_stock(stock.clone(), None).await.expect("registered");
+    scene.register_stock(stock, None).await.expect("registered");
     let row = r#"{"a":{"delete":1,"put":{"index":2,"queues":{"writeQueueNums":3}}}}"#;
     scene.log.apply(put_kv(PENDING_TOPICS, "T", row));
-    assert!(scene.service.topics.without_deleted(&stock, true).topics.contains("T"));
+    scene.log.apply(put_kv(PENDING_TOPICS, "U", r#"{"a":{"delete":1}}"#));
+    assert!(scene.accepts("a", "T"));
     until_true("the deletion is dropped", || !scene.is_pending()).await;
     assert_eq!((asked(&broker), scene.is_routed("T")), (vec![created("T", 3)], true));
 }
@@ -290,17 +317,19 @@ async fn who_was_away_deletes_it_on_return_and_registrations_by_hand_count_at_on
 
 #[tokio::test]
 async fn nobody_has_replicas_call_other_hosts() {
-    let scene = Scene::new();
-    let (address, broker) = scene.start(Broker::default(), &["T"]).await;
-    for change in [put("a", None), TopicChange::Delete] {
-        let changed = scene.change("T", change).await.expect("changed in the routes");
-        assert!(changed.missing[0].reason.contains("an embedded broker asks"), "{changed:?}");
+    let unprobed = Scene::on_loopback(|config| config.remoting.probe_networks.clear());
+    for (scene, why) in [(Scene::new(), "is another host"), (unprobed, "may not call")] {
+        let (address, broker) = scene.start(Broker::default(), &["T"]).await;
+        for change in [put("a", None), TopicChange::Delete] {
+            let changed = scene.change("T", change).await.expect("changed in the routes");
+            assert_contains(&changed.missing[0].reason, &[why, "an embedded broker asks"]);
+        }
+        assert_eq!(asked(&broker), []);
+        let mut again = registered("a", 1, address, &["T"]);
+        again.claim.as_mut().expect("named").incarnation = 2;
+        scene.register(again).await.expect("registered");
+        assert!(scene.is_routed("T"), "nobody can know whether it has deleted the topic");
     }
-    assert_eq!(asked(&broker), []);
-    let mut again = registered("a", 1, address, &["T"]);
-    again.claim.as_mut().expect("named").incarnation = 2;
-    scene.log.apply(RouteCommand::Register(again));
-    assert!(scene.is_routed("T"), "nobody can know whether it has deleted the topic");
 }
 
 #[tokio::test(start_paused = true)]

@@ -188,7 +188,7 @@ async fn a_new_replica_judges_nobody_by_the_beginning_of_its_log() {
     // Its background tasks begin, and find it without data.
     tokio::time::sleep(Duration::from_millis(10)).await;
     api.log.set_status(|status| status.initialized = true);
-    api.log.set_rounds(Rounds::Hold);
+    api.log.set_rounds(Rounds::Fail(signpost_raft::rounds::ReadError::NoLeader));
     assert_eq!(api.get("/livez").await.status, 200);
     assert_eq!(api.get_within(50, "/v1/routes/T?consistency=local").await.status, 503);
 

@@ -15,7 +15,7 @@ async fn pair() -> TestApi {
         config.order_message_enable = true;
     });
     api.log.set_status(|status| status.members.truncate(1));
-    api.register("broker-a", &["T", "TBW102", "broker-a", "%DLQ%group"]).await;
+    api.register("broker-a", &["T", "TBW102", "broker-a", "%DLQ%group", "%RETRY%group"]).await;
     api.register("broker-b", &["T"]).await;
     api.operate("POST /v1/cluster/finish-upgrade").await;
     api

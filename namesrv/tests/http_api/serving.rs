@@ -126,6 +126,8 @@ async fn a_lease_is_renewed_although_no_connection_is_free() {
     let request = format!("POST {BROKER}/heartbeat HTTP/1.1\r\nhost: x\r\n{headers}\r\n\r\n{body}");
     let heard = hear_all(&mut served.sent(&request).await).await;
     assert!(heard.starts_with("HTTP/1.1 200") && heard.contains("connection: close"), "{heard}");
+    let heard = hear_all(&mut served.sent(&GET.replace("v1/topics", "livez")).await).await;
+    assert!(heard.starts_with("HTTP/1.1 200"), "a health check is answered too: {heard}");
     served.end().await;
 }
 
@@ -137,7 +139,8 @@ async fn a_head_that_does_not_come_is_not_waited_for() {
     let heard = hear_all(&mut slow).await;
     assert!(!heard.contains("200 OK"), "{heard}");
     assert!(begun.elapsed() >= Duration::from_millis(150) && begun.elapsed() < DEADLINE / 2);
-    let mut idle = served.sent(GET).await;
+    // A connection is not idle while its request waits for a change.
+    let mut idle = served.sent(&GET.replace("topics", "history?after=0&wait=500ms")).await;
     assert!(hear_all(&mut idle).await.starts_with("HTTP/1.1 200"), "closed after it idled");
     served.end().await;
 }

@@ -64,7 +64,8 @@ async fn an_embedded_broker_that_still_has_a_topic_keeps_its_route_and_is_told_n
 
 #[tokio::test]
 async fn a_topic_is_made_on_known_brokers_or_quietly_not_at_all() {
-    let replica = Replica::with_master(&["T"]).await;
+    let replica = Replica::with_master(&["Gone"]).await;
+    replica.apply(put_kv(signpost_api::PENDING_TOPICS, "Gone", r#"{"a":{"delete":1}}"#));
     let on = |brokers: &[&str], queues: i32| {
         let of = |name| json!({"brokerName":name,"perm":6,"readQueueNums":queues,"topicSysFlag":0,"writeQueueNums":4});
         json!({"queueDatas": Vec::from_iter(brokers.iter().map(of))}).to_string()
@@ -80,7 +81,6 @@ async fn a_topic_is_made_on_known_brokers_or_quietly_not_at_all() {
     replica.apply(RouteCommand::PutTopic { topic: "O".into(), brokers });
     assert_eq!(replica.ask(put_topic("O", &on(&["a"], 8))).await.code, 0);
     assert!(format!("{:?}", replica.log.proposed().last()).contains("order: true"));
-    replica.apply(put_kv(signpost_api::PENDING_TOPICS, "Gone", r#"{"a":{"delete":1}}"#));
     let proposed = replica.log.proposed().len();
     assert_eq!(replica.ask(put_topic("Gone", &on(&["a"], 8))).await.code, 0);
     assert_ne!(replica.ask(put_topic("Gone", &on(&["a", "b"], 8))).await.code, 0);

@@ -79,8 +79,12 @@ async fn a_data_version_is_compared_and_unknown_brokers_shall_register() {
     assert_eq!(DataVersion::from_json(&moved.body), Ok(known), "what is known here");
     let five = RemotingCommand { version: 479, ..query(&broker) };
     assert!(text(&peer.ask(five).await).contains("stateVersion"));
-    let elsewhere = query(&broker.clone().at("a-7:10911").with_id(7));
-    assert_eq!(peer.ask(elsewhere).await.ext.get("changed"), Some("true"));
+    let (elsewhere, renewed) = (broker.clone().at("b:1"), replica.service.counters().renewed);
+    assert_eq!(replica.ask(query(&elsewhere)).await.ext.get("changed"), Some("true"));
+    assert_eq!(replica.service.counters().renewed, renewed, "another process renews nothing");
+    for unknown in [query(&elsewhere), query(&elsewhere.with_id(7))] {
+        assert_eq!(peer.ask(unknown).await.ext.get("changed"), Some("true"));
+    }
     assert_eq!(peer.ask(query(&broker).with_body("nonsense")).await.code, 1);
     let bodiless = peer.ask(query(&broker).with_body("")).await;
     assert_eq!((bodiless.code, bodiless.ext.get("changed")), (0, Some("true")));
@@ -121,6 +125,10 @@ async fn a_member_of_a_dledger_group_without_a_leader_is_known_and_serves_nobody
     assert_eq!(peer.ask(stock().and("V").registration()).await.code, 0);
     let route = replica.route("T").await;
     assert_eq!(route["brokerDatas"][0]["brokerAddrs"], serde_json::json!({"0": "a:10911"}));
+    // It steps down. Its queues stay in the tables.
+    assert_eq!(peer.ask(waiting.and("V").and("W").registration()).await.code, 0);
+    assert_eq!(replica.ask(look_up("T")).await.code, 17);
+    assert!(replica.http("/v1/explain/T").await.1.contains("no-leader"));
 }
 
 #[tokio::test]

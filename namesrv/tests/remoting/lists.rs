@@ -19,8 +19,9 @@ async fn clusters_and_brokers() {
     assert_eq!(text(&empty), r#"{"brokerAddrTable":{},"clusterAddrTable":{}}"#);
     let (zone, enable_acting_master) = (Some("east".into()), Some(true));
     replica.register(Register { zone, enable_acting_master, ..registration("a", 1, &["T"]) });
-    replica.register(stock_broker("a", 1, "slave:10911", &[]));
     replica.master_elsewhere("b", &["T"]);
+    assert!(!text(&replica.ask(request(106, &[])).await).contains("slave"), "this is cached");
+    replica.register(stock_broker("a", 1, "slave:10911", &[]));
     let answer = replica.ask(request(106, &[])).await;
     // Bare keys whatever the version, as stock name servers write them.
     assert!(text(&answer).contains(r#"{0:"a:10911",1:"slave:10911"}"#), "{}", text(&answer));

@@ -2,6 +2,7 @@
 //! broker.
 
 use signpost_namesrv::routes::command::*;
+use signpost_namesrv::routes::group::{ElectionCause, GroupChange::*, GroupRefusal::*};
 
 use crate::build::*;
 
@@ -53,4 +54,31 @@ fn an_expiry_of_an_old_epoch_is_refused() {
     assert_eq!(log.refused(expiry(key("a", 0), 1)), Refusal::Moved { epoch: 2 });
     assert_eq!(log.apply(expiry(key("a", 0), 2)), RouteOutcome::Expired);
     assert_eq!(log.refused(expiry(key("a", 0), 2)), Refusal::NotRegistered);
+}
+
+#[test]
+fn a_change_that_no_longer_fits_its_group_changes_nothing() {
+    let of = |cluster: &str, change| {
+        let (cluster, name) = (cluster.into(), "a".into());
+        by(OPERATOR, RouteCommand::ChangeGroup { cluster, name, change })
+    };
+    let claim = |id, code: &str| ClaimId { id, check_code: code.into() };
+    let elect = |id, former_epoch| Elect { id, former_epoch, cause: ElectionCause::Forced };
+    let in_sync = |members| SetInSync { master: 1, master_epoch: 1, in_sync_epoch: 1, members };
+    let mut log = Log::default();
+    log.apply(RouteCommand::SetClusterVersion(2));
+    log.apply(of("C", claim(1, "a:1;first")));
+    log.apply(of("C", elect(1, 0)));
+    for (cluster, change, why) in [
+        ("C", claim(1, "a:1;second"), IdTaken(1)),
+        ("C", claim(u64::MAX, "a:2;second"), Full),
+        ("D", claim(2, "a:2;second"), OtherCluster("C".into())),
+        ("C", elect(2, 1), UnknownMember(2)),
+        ("C", in_sync([1, 2].into()), UnknownMember(2)),
+    ] {
+        assert_eq!(log.refused(of(cluster, change)), Refusal::Group { name: "a".into(), why });
+    }
+    for late in [claim(1, "a:1;first"), Adopt { master_epoch: 0 }, Adopt { master_epoch: 1 }] {
+        assert_eq!(log.apply(of("C", late)), RouteOutcome::Written { changed: 0 });
+    }
 }

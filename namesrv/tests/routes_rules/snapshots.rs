@@ -84,29 +84,28 @@ fn a_frozen_snapshot_does_not_see_later_commands() {
 fn a_damaged_snapshot_is_refused_and_leaves_the_tables_alone() {
     let good: Vec<Vec<u8>> = full().tables.sections().collect();
     let mut damaged: Vec<(&str, Vec<Vec<u8>>)> = vec![
-        ("nothing", vec![]),
-        ("no head", good[1..].to_vec()),
-        ("twice", [good.clone(), good.clone()].concat()),
-        ("too large", vec![vec![0; 65 << 20]]),
-        ("cut length", vec![vec![1, 2]]),
-        ("huge length", vec![vec![255, 255, 255, 255, 0]]),
+        ("no head record", vec![]),
+        ("before the head record", good[1..].to_vec()),
+        ("a second head record", [good.clone(), good.clone()].concat()),
+        ("bytes, more than", vec![vec![0; 65 << 20]]),
+        ("cut within a length", vec![vec![1, 2]]),
+        ("cut within a record", vec![vec![255, 255, 255, 255, 0]]),
     ];
     for lost in 1..good.len() {
-        damaged.push(("lost section", [&good[..lost], &good[lost + 1..]].concat()));
+        damaged.push(("route tables", [&good[..lost], &good[lost + 1..]].concat()));
     }
     for section in 0..good.len() {
         for place in (0..good[section].len()).step_by(6_007) {
             let mut sections = good.clone();
             sections[section][place] ^= 0x10;
-            damaged.push(("flipped bit", sections));
+            damaged.push(("route tables", sections));
         }
     }
     let mut tables = full().tables;
     let digest = tables.digest();
-    for (what, sections) in damaged {
-        let error = tables.restore(50, &mut sections.into_iter()).expect_err(what);
-        assert!(!error.is_empty());
-        assert_eq!(tables.digest(), digest, "{what}");
+    for (words, sections) in damaged {
+        let error = tables.restore(50, &mut sections.into_iter()).expect_err(words);
+        assert!(error.contains(words) && tables.digest() == digest, "{words}: {error}");
     }
     tables.check().expect("untouched tables");
 }

@@ -168,7 +168,8 @@ async fn signing_keys_need_the_same_secrets_key_on_all_replicas() {
         let key = SigningKey { access_key: access_key.into(), secret_key: secret.into() };
         ops(service).add_proof("ops".into(), NewProof::SigningKey(key), deadline).await
     };
-    let added = add(&pair.follower, "ak", "not-a-real-secret").await.expect("added");
+    add(&pair.leader, "ak", "the-former-secret").await.expect("added");
+    let added = add(&pair.follower, "ak", "not-a-real-secret").await.expect("replaced");
     assert_eq!(added.label, "key:ak");
     pair.follower_log.catch_up_with(&pair.leader_log);
     for service in [&pair.leader, &pair.follower] {
@@ -189,6 +190,9 @@ async fn signing_keys_need_the_same_secrets_key_on_all_replicas() {
         pair.leader_log.proposed().into_iter().for_each(|command| drop(log.apply(command)));
         let alarms = service.alarms.list(3);
         assert!(alarms[0].kind == SECRETS_KEY && alarms[0].detail.contains(words), "{alarms:?}");
+        pair.leader_log.set_peer_of(3, call_handler(&service));
+        let enforced = pair.set_mode(AccessMode::Enforced, false).await;
+        refused_with(enforced.expect_err("it would misjudge callers"), 503, words);
         let released = service.by_operator().release_alarm(SECRETS_KEY.into(), deadline).await;
         refused_with(released.expect_err("it stays"), 503, "only when its cause is repaired");
         refused_with(service.access.signer("ak").expect_err("no key"), 503, "ask another one");
@@ -260,6 +264,9 @@ async fn a_leader_of_the_first_release_changes_the_routes_and_all_brokers_are_mi
     pair.follower_log.set_rounds(Rounds::Hold);
     let stale = operator.change_topic("T".into(), TopicChange::Delete, deadline).await;
     assert_eq!(stale, Err(Unavailable::NoQuorum.into()), "its tables may be stale");
+    pair.follower_log.set_peer(call_handler(&pair.leader));
+    let refused = operator.change_topic("a".into(), TopicChange::Delete, pair.leader.deadline());
+    refused_with(refused.await.expect_err("a new leader's refusal is final"), 400, "system topic");
 }
 
 #[tokio::test(start_paused = true)]

@@ -70,8 +70,8 @@ async fn no_write_of_a_broker_undoes_a_deletion_that_is_applied_while_it_waits()
             scene.log.set_proposals(Proposals::Delay(2 * pause));
             let writing = async {
                 let register = registration("a", 2, &["T", "U"]);
-                let (claim, topics) =
-                    (register.claim.unwrap(), [("T".into(), Some(queues()))].into());
+                let claim = register.claim.unwrap();
+                let topics = ["T", "V"].map(|topic| (topic.into(), Some(queues()))).into();
                 let patch = Patch { key: master("a"), claim, epoch, data_version: None, topics };
                 match write {
                     "registration" => caller.register(register, deadline).await.err(),
@@ -97,6 +97,7 @@ async fn no_write_of_a_broker_undoes_a_deletion_that_is_applied_while_it_waits()
                 (_, "the next leader") | ("217", "the former leader")
             );
             assert_eq!(error.is_some(), fails, "{write}: {error:?}");
+            assert_eq!(scene.is_routed("V"), write == "patch" && !fails, "{deleted_by}");
         }
     }
 }

@@ -210,9 +210,14 @@ async fn a_heartbeat_renews_and_one_of_nobody_is_answered_too() {
         assert_eq!(wire.ask(stock.heartbeat()).await.code, response::SUCCESS);
     }
     assert!(scene.is_alive("a"));
-    assert_eq!(wire.ask(Stock::new("b", &[]).heartbeat()).await.code, response::SUCCESS);
+    sleep(Duration::from_secs(100)).await;
+    let mut of_other_cluster = stock.clone();
+    of_other_cluster.header.cluster_name = "D".into();
+    for nobody in [Stock::new("b", &[]), stock.at("elsewhere:10911"), of_other_cluster] {
+        assert_eq!(wire.ask(nobody.heartbeat()).await.code, response::SUCCESS);
+    }
     assert_eq!(scene.proposed().len(), 1);
-    scene.is_gone_within(Duration::from_secs(200)).await;
+    scene.is_gone_within(Duration::from_secs(30)).await;
 }
 
 #[tokio::test(start_paused = true)]

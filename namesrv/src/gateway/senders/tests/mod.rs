@@ -69,6 +69,7 @@ impl SecuredReplica {
         let scene = Scene::with(|config| {
             config.remoting.secrets_key_file = Some(file.path().into());
             config.remoting.trusted_networks = vec![trusted_network.parse().expect("a network")];
+            config.remoting.trusted_proxies = vec!["127.0.0.0/8".parse().expect("a network")];
             // Lookups take their fast path then, and all other reads the usual one.
             config.remoting.reads = RemotingReads::Local;
         });

@@ -1,9 +1,11 @@
 //! What signatures and certificates prove, and when they prove nothing.
 
-use signpost_remoting::DialTls;
+use futures_util::{SinkExt as _, StreamExt as _};
+use signpost_remoting::{DialTls, FrameCodec};
 use signpost_testkit::assert_contains;
 use signpost_testkit::certificates::TestAuthority;
 use signpost_tls::{ServerCheck, TlsClient, TlsKeys};
+use tokio::{io::AsyncWriteExt as _, net::TcpStream};
 
 use super::*;
 use crate::access::AccessChange;
@@ -11,16 +13,23 @@ use crate::fake_log::{FakeLog, registration};
 
 #[tokio::test]
 async fn a_recorded_lookup_that_comes_back_as_a_deletion_deletes_nothing_in_plain_text() {
-    let mut recorded = route("T");
+    let mut recorded = route("T").with_body("{}");
     SigningKey::new("admin", SECRET).sign(&mut recorded);
     let deletion = RemotingCommand { code: code::DELETE_TOPIC_IN_NAMESRV, ..recorded.clone() };
-    for (network, is_trusted) in [("192.0.2.0/24", false), ("127.0.0.0/8", true)] {
+    // Behind a load balancer both parts of the way must be trusted.
+    let proxy = "PROXY TCP4 192.0.2.1 192.0.2.2 40000 9876\r\n";
+    for (network, header) in itertools::iproduct!(["192.0.2.0/24", "127.0.0.0/8"], ["", proxy]) {
+        let is_trusted = (network, header) == ("127.0.0.0/8", "");
         let replica = SecuredReplica::start(PortSecurity::Plain, network).await;
         prepare(&replica, code::GET_ROUTEINFO_BY_TOPIC).await;
-        replica.set_mode(AccessMode::Enforced, true).await;
+        replica.set_mode(AccessMode::Enforced, false).await;
         let answer = replica.send(&replica.client, recorded.clone()).await;
         assert_eq!(answer.code, response::SUCCESS, "{answer:?}");
-        let answer = replica.send(&replica.client, deletion.clone()).await;
+        let mut stream = TcpStream::connect(&replica.address).await.expect("it listens");
+        stream.write_all(header.as_bytes()).await.expect("connected");
+        let mut frames = tokio_util::codec::Framed::new(stream, FrameCodec::default());
+        frames.send(deletion.clone()).await.expect("connected");
+        let answer = frames.next().await.expect("an answer").expect("a frame");
         // Where nobody can listen, nobody can have recorded it.
         assert_eq!(replica.has_topic("T"), !is_trusted, "{answer:?}");
         if !is_trusted {

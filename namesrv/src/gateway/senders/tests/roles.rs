@@ -113,6 +113,9 @@ async fn a_repeated_heartbeat_is_allowed_neither_by_an_earlier_signature_nor_aft
     let network = NewProof::Network("127.0.0.1".to_owned());
     operator.add_proof("of-a".to_owned(), network, deadline).await.expect("added");
     assert_eq!(codes("").await, [response::SUCCESS; 3]);
+    let wrongly = replica.signing("of-a", "another-secret");
+    let answer = replica.send(&wrongly, member_heartbeat(&replica.address)).await;
+    assert_eq!(answer.code, response::NO_PERMISSION, "the network excuses no wrong signature");
     replica.change_access(AccessChange::RemoveCredential { name: "of-a".into() }).await;
     assert_eq!(codes("").await, [response::NO_PERMISSION; 3]);
     replica.end().await;
