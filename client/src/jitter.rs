@@ -26,9 +26,6 @@ impl Jitter {
     pub(crate) fn between(&self, low: Duration, high: Duration) -> Duration {
         let span = high.saturating_sub(low).as_nanos();
         let span = u64::try_from(span).unwrap_or(u64::MAX);
-        if span == 0 {
-            return low;
-        }
         low + Duration::from_nanos(self.next() % span.saturating_add(1))
     }
 

@@ -55,7 +55,6 @@ impl Producer {
     /// # Errors
     /// When the configuration cannot work.
     pub fn start(names: &Names, config: ProducerConfig) -> Result<Self, ConfigError> {
-        config.check()?;
         let none: [String; 0] = [];
         let watch = names.watch(none, config.watch.clone());
         let watch =

@@ -272,8 +272,7 @@ impl Lease {
     fn refused(&mut self, now: Duration, kind: SentRequest, refusal: Refusal) {
         match refusal {
             Refusal::Superseded(highest) => {
-                self.raise_to =
-                    self.above(highest).filter(|_| matches!(kind, SentRequest::Register));
+                self.raise_to = self.above(highest);
                 if self.raise_to.is_some() {
                     return self.register_later(now);
                 }
