@@ -66,8 +66,9 @@ mod tests {
     fn a_new_history_drops_indices_and_late_answers_of_the_old_do_not_bring_it_back() {
         let mut session = Session::default();
         assert_eq!(session.observe(0, Some("old")), AnswerHistory::Same);
-        session.raise(100, Some("old"));
-        session.raise(90, None);
+        session.raise(90, Some("old"));
+        assert_eq!(session.highest_index, 90);
+        [100, 95].into_iter().for_each(|index| session.raise(index, None));
         assert_eq!(session.highest_index, 100);
         assert_eq!(session.observe(0, Some("new")), AnswerHistory::Changed);
         assert_eq!((session.highest_index, session.history.generation), (0, 1));

@@ -184,7 +184,8 @@ mod tests {
         assert_eq!(faults.faulty_brokers(), [broker]);
         faults.reached(broker);
         assert!(faults.is_reachable(broker) && !faults.is_available(broker, now));
-        faults.record(broker, faults.rules.failure_latency, UNREACHABLE, now);
+        faults.record(broker, ms(1), UNREACHABLE, now + ms(10_000));
+        assert!(!faults.is_reachable(broker), "also when it is no longer avoided");
         faults.record(broker, ms(1), REACHABLE, now);
         assert!(faults.is_reachable(broker));
         faults.forget(broker);

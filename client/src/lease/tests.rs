@@ -97,7 +97,7 @@ fn a_heartbeat_that_fails_is_repeated_soon_and_for_ever() {
         for round in 0..1000 {
             let (at, outgoing) = refuse(&mut lease, last, refusal.clone());
             assert!(matches!(outgoing, Outgoing::Heartbeat(_)), "{outgoing:?}");
-            assert!(round == 0 || at - last <= MAX_PAUSE, "round {round}: {:?}", at - last);
+            assert!(at > last && (round == 0 || at - last <= MAX_PAUSE), "{last:?}, then {at:?}");
             last = at;
         }
         assert_eq!(lease.held_until, Some(TTL), "not held longer by what failed");
@@ -126,10 +126,12 @@ fn an_unknown_registration_is_repeated_under_its_seq_until_its_content_changes()
         assert_eq!(claim(&sent), (7, 1));
         now = at;
     }
-    lease.change(change("b", Some(TopicConfig::default())));
+    let data_version = Some(DataVersion::default());
+    lease.change(TopicChange { data_version, ..change("b", Some(TopicConfig::default())) });
     let (_, sent) = exchange(&mut lease, now, registered(40));
     let Outgoing::Register { registration, .. } = sent else { panic!("{sent:?}") };
     assert_eq!((registration.seq, registration.topics.len()), (Some(2), 2));
+    assert_eq!(registration.data_version, data_version);
     assert!(lease.is_up_to_date(), "the registration carried the change: no patch is left");
 }
 
@@ -187,7 +189,7 @@ fn stale_continues_above_the_highest_seq_known() {
     let highest = Some(Claim { incarnation: 7, seq: 41 });
     let (at, _) = refuse(&mut lease, Duration::ZERO, Refusal::Stale(highest));
     let (at, sent) = refuse(&mut lease, at, Refusal::Stale(None));
-    assert_eq!(claim(&sent), (7, 42));
+    assert_eq!((claim(&sent), at.is_zero()), ((7, 42), false), "after a pause");
     assert_eq!(claim(&next_sent(&mut lease, at).1), (7, 43), "at least another seq");
 }
 
@@ -221,7 +223,7 @@ fn a_process_that_was_never_registered_rises_above_the_highest_incarnation() {
     assert_eq!(claim(&sent), (2001, 1));
     let (at, sent) = exchange(&mut lease, at, registered(17));
     assert_eq!(claim(&sent), (2001, 1));
-    lease.change(change("b", None));
+    let (at, _) = refuse(&mut lease, at, Refusal::Gone);
     let (at, _) = refuse(&mut lease, at, Refusal::Superseded(highest(3000)));
     assert_eq!(lease.step(at), Step::Stopped(StopCause::Superseded), "it was registered");
 
@@ -237,10 +239,10 @@ fn leaving_unregisters_under_a_higher_seq_until_it_is_acknowledged() {
     lease.leave();
     let expected =
         |seq, epoch| Outgoing::Unregister { claim: Claim { incarnation: 7, seq }, epoch };
-    let (at, sent) = refuse(&mut lease, at, Refusal::Unknown);
+    let (first, sent) = refuse(&mut lease, at, Refusal::Unknown);
     assert_eq!(sent, expected(2, Some(17)));
-    let (at, sent) = refuse(&mut lease, at, Refusal::Gone);
-    assert_eq!(sent, expected(3, Some(17)));
+    let (at, sent) = refuse(&mut lease, first, Refusal::Gone);
+    assert_eq!((sent, at > first), (expected(3, Some(17)), true), "after a pause");
     let (at, sent) = exchange(&mut lease, at, Reply::Unregistered);
     assert_eq!(sent, expected(4, None), "whichever epoch is ours");
     assert_eq!(lease.step(at), Step::Stopped(StopCause::Asked { unregistered: true }));

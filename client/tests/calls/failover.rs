@@ -61,6 +61,8 @@ async fn replicas_are_reached_although_connecting_takes_longer_than_an_attempt()
     for replicas in [1, 3] {
         let (fake, client) = with_client(cluster_with_route(replicas));
         (0..replicas).for_each(|n| fake.set_mode(n, Mode::SlowToConnect));
+        let hasty = fake.client(Options::default()).with_timeout(Duration::from_millis(100));
+        assert!(hasty.put_kv("n", "k", "v", None).await.unwrap_err().is_definite(), "not sent");
         let client = client.with_timeout(Duration::from_millis(3_500));
         tokio::select! {
             biased;
@@ -77,8 +79,8 @@ async fn a_proxy_removes_no_replica() {
     let (fake, client) = with_client(cluster_with_route(3));
     fake.script(0, [Scripted::status(421)]);
     client.route("t", ReadMode::Linearizable).await.expect("another replica answers");
-    fake.set_mode(1, Mode::Dead);
-    fake.set_mode(2, Mode::Dead);
+    // The others must not count as gone, because then a removed replica is asked too.
+    (1..3).for_each(|n| fake.script(n, vec![Scripted::status(503); 1000]));
     let answer = client.route("t", ReadMode::Linearizable).await.expect("it is still asked");
     assert_eq!(answer.freshness.replica, "r0:1");
 }
@@ -108,7 +110,7 @@ async fn a_replica_that_lacks_a_call_is_passed_over_or_said_to_need_an_upgrade()
     assert_contains(&client().finish_upgrade().await.unwrap_err(), &["r0:1", "must be upgraded"]);
     client().put_kv("n", "k", "v", None).await.expect("the other one, after an election");
     let said = client().end_drain("").await.unwrap_err().to_string();
-    assert!(!said.contains("upgraded"), "{said}");
+    assert!(said.contains("r0:1") && !said.contains("upgraded"), "{said}");
 }
 
 /// Connections that count as encrypted, so that they may show a certificate.
@@ -150,8 +152,7 @@ async fn the_replica_that_knows_why_is_heard_among_the_dead() {
             client.route("t", ReadMode::Linearizable).await.unwrap_err(),
             client.brokers(ReadMode::Linearizable).await.unwrap_err(),
         ] {
-            assert_contains(&error, &["(no-quorum)"]);
-            assert!(!error.to_string().contains("done"), "a read does nothing: {error}");
+            assert_contains(&error, &["cannot be answered now (no-quorum)"]);
         }
     }
 }
@@ -228,14 +229,17 @@ async fn other_members_are_asked_if_the_given_replica_has_restarted_without_a_qu
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_of_one_replica_asks_that_one_alone() {
-    let fake = FakeCluster::new(2);
-    fake.state().members = Some((7, vec![0, 1]));
-    let client = client_of(&fake, &["r0:1"]);
-    client.cluster_status().await.expect("it is up");
-    fake.set_mode(0, Mode::Dead);
-    client.cluster_status().await.expect_err("the other one was not meant");
-    assert_eq!(client.replicas(), ["r0:1"]);
+async fn a_client_of_one_replica_or_with_an_admin_token_asks_no_other_member() {
+    for (other, admin_token, given) in [("http://r0:1", None, 1), ("r1:1", Some("t".into()), 2)] {
+        let (fake, options) = (FakeCluster::new(3), Options { admin_token, ..Options::default() });
+        fake.state().members = Some((7, vec![0, 1, 2]));
+        let client = Client::with_dialer(["r0:1", other], options, Arc::new(fake.clone())).unwrap();
+        client.cluster_status().await.expect("it is up");
+        sleep(Duration::from_secs(1)).await;
+        (0..given).for_each(|n| fake.set_mode(n, Mode::Dead));
+        client.cluster_status().await.expect_err("the others were not meant");
+        assert_eq!(client.replicas(), ["r0:1", "r1:1"][..given]);
+    }
 }
 
 #[tokio::test(start_paused = true)]

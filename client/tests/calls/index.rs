@@ -1,8 +1,11 @@
 //! The index never goes back, whichever replica answers; another history starts anew.
 
+use std::time::Duration;
+
 use hyper::Method;
-use signpost_client::{Options, ReadMode};
-use signpost_testkit::name_cluster::{FakeCluster, Mode};
+use signpost_client::types::{Conflict, headers};
+use signpost_client::{EventQuery, Options, ReadMode};
+use signpost_testkit::name_cluster::{FakeCluster, Mode, Scripted};
 
 use crate::{cluster_with_route, with_client};
 
@@ -54,7 +57,7 @@ async fn a_write_can_be_read_at_once_and_by_others_who_know_its_index() {
 
 #[tokio::test(start_paused = true)]
 async fn another_history_is_reported_and_starts_indices_anew() {
-    let (fake, client) = with_client(FakeCluster::new(2));
+    let (fake, client) = with_client(FakeCluster::new(1));
     for _ in 0..9 {
         fake.put_route("t", &[("a", "h:1")]);
     }
@@ -63,8 +66,13 @@ async fn another_history_is_reported_and_starts_indices_anew() {
     assert_eq!(history.borrow_and_update().cluster.as_deref(), Some("first"));
     fake.begin_history("second");
     let index = fake.put_route("t", &[("c", "h:3")]);
-    let answer = client.route("t", ReadMode::Local).await.expect("a plain read goes on");
-    assert_eq!(answer.freshness.index, index);
+    // One of two reads is answered late, and still from the first history.
+    let headers = vec![(headers::INDEX, "9".into()), (headers::CLUSTER, "first".into())];
+    let delay = Duration::from_millis(50);
+    fake.script(0, [Scripted { headers, delay, ..Scripted::status(404) }]);
+    let read = async || client.route("t", ReadMode::Local).await.expect("a plain read goes on");
+    let (one, other) = tokio::join!(read(), read());
+    assert_eq!([one.freshness.index, other.freshness.index], [index; 2]);
     assert!(history.has_changed().unwrap());
     assert_eq!(history.borrow().generation, 1);
     assert_eq!(history.borrow().cluster.as_deref(), Some("second"));
@@ -72,6 +80,10 @@ async fn another_history_is_reported_and_starts_indices_anew() {
     // What names an index of the old history is refused, not misread.
     fake.begin_history("third");
     let error = client.put_kv("n", "k", "v", Some(index)).await.unwrap_err();
-    assert_eq!(error.conflict(), Some(signpost_client::types::Conflict::OtherHistory));
+    assert_eq!(error.conflict(), Some(Conflict::OtherHistory));
     assert!(error.is_definite());
+    fake.begin_history("fourth");
+    let after = EventQuery { after: Some(index), ..EventQuery::default() };
+    let error = client.events(&after, ReadMode::Linearizable).await.unwrap_err();
+    assert_eq!(error.conflict(), Some(Conflict::OtherHistory));
 }

@@ -203,7 +203,11 @@ async fn heartbeats_go_on_during_a_patch_or_a_registration_that_takes_longer_tha
         until(&keeper, |status| status.settled).await;
         fake.script(0, answers);
         keeper.change_topics(change("t", Some(TopicConfig::default())));
-        let is_held = async || assert!(keeper.status().borrow().held_until > Some(Instant::now()));
+        let is_held = async || {
+            let status = until(&keeper, |_| true).await;
+            assert!(status.held_until > Some(Instant::now()));
+            assert!(!status.settled || fake.state().tables.topics().contains_key("t"));
+        };
         throughout(Duration::from_secs(5), is_held).await;
         assert!(fake.state().tables.topics().contains_key("t"));
     }

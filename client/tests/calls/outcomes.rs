@@ -23,13 +23,13 @@ async fn a_claimed_registration_is_repeated_at_another_replica_and_happens_once(
 
 #[tokio::test(start_paused = true)]
 async fn other_writes_are_never_repeated_once_sent() {
-    for mode in [Mode::Mute, Mode::Hung] {
+    for (mode, incarnation, seq) in [(Mode::Mute, None, Some(1)), (Mode::Hung, Some(7), None)] {
         let (fake, client) = with_client(FakeCluster::new(3));
         fake.set_mode(0, mode);
         let error = client.put_kv("n", "k", "v", None).await.unwrap_err();
         assert!(matches!(error, CallError::Unknown(Cause::NoAnswer(_))), "{mode:?}: {error}");
         assert_eq!(fake.count(&Method::PUT, "/v1/kv"), 1, "{mode:?}");
-        let by_hand = Registration { incarnation: None, seq: None, ..registration(1) };
+        let by_hand = Registration { incarnation, seq, ..registration(1) };
         let client = fake.client(Options::default());
         let error = client.register(&broker(), &by_hand, false).await.unwrap_err();
         assert!(!error.is_definite());
@@ -59,8 +59,8 @@ async fn a_write_that_is_refused_until_its_deadline_is_reported_with_the_reason(
         let put = client.put_kv("n", "k", "v", None).await.unwrap_err();
         let registered = client.register(&broker(), &registration(1), false).await.unwrap_err();
         for error in [put, registered] {
-            let is_explained = error.is_definite() && error.to_string().contains("the reason");
-            assert!(is_explained, "seed {seed}: {error}");
+            let is_explained = error.to_string().contains("scripted (no-quorum): the reason");
+            assert!(error.is_definite() && is_explained, "seed {seed}: {error}");
         }
     }
 }

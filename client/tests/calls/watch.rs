@@ -193,6 +193,10 @@ async fn another_history_replaces_everything() {
     let index = fake.put_route("u", &[("b", "h:2")]);
     let table = until(&watch, is("u", "b")).await;
     assert_eq!((table.index, table.generation, &table.routes["t"]), (index, 1, &None));
+    // It is a change also if the routes are the same.
+    fake.begin_history("third");
+    fake.put_route("u", &[("b", "h:2")]);
+    until(&watch, |table| table.generation == 2).await;
 }
 
 #[tokio::test(start_paused = true)]

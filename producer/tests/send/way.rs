@@ -139,7 +139,7 @@ async fn a_send_ends_at_its_deadline_if_all_brokers_hang() {
     let stage = stage_with(&[Mode::Hung, Mode::Hung], short).await;
     let started = Instant::now();
     let error = stage.send("x").await.unwrap_err();
-    assert!(!error.is_definite());
+    assert!(!error.is_definite() && error.attempts().len() == 1, "{error:?}");
     assert!(started.elapsed() < Duration::from_secs(2), "{:?}", started.elapsed());
     let error = stage.producer.send_batch(&[message("a"), message("b")]).await.unwrap_err();
     assert!(!error.is_definite(), "{error}");
