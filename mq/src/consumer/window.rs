@@ -202,6 +202,7 @@ mod tests {
                 assert!(passed.all(|offset| processed.contains(&offset)), "{window:?}");
                 assert!(window.unfinished.messages <= limit.messages);
                 assert!(window.entries.len() <= 2 * limit.messages);
+                assert!(window.waiting.iter().all(|(ticket, _)| *ticket >= window.first));
                 assert_eq!(window.in_hand(), hand.len());
             }
             assert_eq!(window.unfinished, Amount { messages: 0, bytes: 0 });
@@ -213,6 +214,7 @@ mod tests {
         // The broker's next, first and last offset; then our progress, next pull, and whether message 10 is kept.
         for (to, min_offset, max_offset, expected) in [
             (50, 50, 90, (10, 50, true)),
+            (70, 50, 90, (70, 70, false)),
             (15, 0, 15, (10, 10, false)),
             (5, 0, 5, (5, 5, false)),
             (70, 0, 90, (70, 70, false)),

@@ -267,6 +267,7 @@ async fn close_fails_if_an_ordered_member_could_not_store_its_progress() {
 async fn topics_that_are_not_assigned_do_not_count_against_the_limit() {
     let cluster = Cluster::start(settings()).await;
     let mq = program::connect(&cluster.namesrv()).await;
+    mq.create_topic("t0", 1).await.expect_err("no broker could hold it");
     let mut consumer = mq.consumer("g").start_pull().await.expect("started");
     let queue = |n| MessageQueue { topic: format!("t{n}"), broker_name: "b".into(), queue_id: 0 };
     for topics in [0..600, 600..1200] {
