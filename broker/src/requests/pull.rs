@@ -61,9 +61,8 @@ impl Service {
             return Ok(answer(&pull, batch));
         }
         let mut batch = self.read(&mut pull).await?;
-        let commits = header.has(sys_flag::COMMIT_OFFSET) && header.has(sys_flag::SUSPEND);
         // A negative offset means that the consumer knows none. It must not replace the group's progress.
-        if commits && header.commit_offset >= 0 {
+        if header.has(sys_flag::COMMIT_OFFSET) && header.commit_offset >= 0 {
             let (Pull { group, topic, queue_id, .. }, offset) = (&pull, header.commit_offset);
             self.change_offsets(topic, |offsets| offsets.commit(group, topic, *queue_id, offset))?;
         }
@@ -148,9 +147,8 @@ impl Service {
             Refused::new(response::FLOW_CONTROL, text)
         })?;
         loop {
-            // Enabled before the read, so that a message that arrives during the read wakes this pull.
-            let mut arrived = std::pin::pin!(held.notified());
-            arrived.as_mut().enable();
+            // This future is made before the read, so that a message that arrives during the read wakes this pull.
+            let arrived = held.notified();
             let mut confirmations = self.reader.confirmations();
             // The consumer may have given this pull up, so only its next pull is told of a reset.
             if self.is_reset_pending(pull) && !self.is_slave() {

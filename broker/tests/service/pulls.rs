@@ -150,9 +150,8 @@ async fn a_pull_may_carry_the_group_s_progress() {
     let stage = Stage::with_messages("T", 0, &["x"]).await;
     let consumer = stage.consumer(&["T"]).await;
     let mut header = consumer.pull_header("T", 0, 0);
-    header.sys_flag = sys_flag::COMMIT_OFFSET | sys_flag::SUSPEND;
-    for offset in [1, -1] {
-        header.commit_offset = offset;
+    for (flags, offset) in [(sys_flag::COMMIT_OFFSET, 1), (sys_flag::COMMIT_OFFSET, -1), (0, 0)] {
+        (header.sys_flag, header.commit_offset) = (flags, offset);
         assert_eq!(consumer.pull_as(&header).await.code, 0);
         assert_eq!(consumer.progress("T", "0").await, "1", "after {offset}");
     }
