@@ -80,5 +80,11 @@ mod tests {
         assert_eq!(deleted(), [true, true]);
         deletions.forget_from(150).await.unwrap();
         assert_eq!(deleted(), [true, false]);
+        // A power cut takes the next deletion. It stays forgotten when the log grows past its offset again.
+        deletions.add("T", 200).await.unwrap();
+        for log_end in [150, 250] {
+            let next = Deletions::open(dir.path().join("deleted"), 0, log_end).unwrap();
+            assert!(next.is_deleted_since("T", 50) && !next.is_deleted_since("T", 120));
+        }
     }
 }

@@ -130,7 +130,10 @@ mod tests {
         assert_eq!(groups.ensure("g").await, Ok(SubscriptionGroup::named("g")));
         let strict = SubscriptionGroup { retry_max_times: 2, ..SubscriptionGroup::named("g") };
         groups.set(strict.clone()).await.unwrap();
-        assert_eq!(groups.ensure("g").await, Ok(strict));
+        assert_eq!(groups.ensure("g").await, Ok(strict.clone()));
+        let late = groups.put(SubscriptionGroup::named("g"), false).await;
+        assert_eq!(late, Ok(strict), "an automatic creation does not undo an operator's settings");
+        groups.ensure("a@b").await.unwrap_err();
         groups.ensure("h").await.unwrap();
         let refused = groups.ensure("i").await.unwrap_err();
         assert_eq!(refused.code, response::SUBSCRIPTION_GROUP_NOT_EXIST, "there are two");

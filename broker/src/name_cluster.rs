@@ -337,15 +337,30 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_new_mastership_forgets_lost_topics_and_that_the_name_cluster_was_away() {
         let fake = FakeCluster::new(1);
-        fake.set_mode(0, Mode::Dead);
-        let names = NameCluster::new(&fake.client(Default::default()), "a");
-        names.caught_up(
-            names.fetch_pending_changes(names.catching_up.lock().await, LOOKUP_TIMEOUT).await,
-        );
-        assert!(!names.may_have_missed_changes());
+        let mut names = NameCluster::new(&fake.client(Default::default()), "a");
+        for (mode, must_ask_again) in [(Mode::Up, true), (Mode::Dead, false)] {
+            fake.set_mode(0, mode);
+            let asked_at = names.catching_up.lock().await;
+            names.caught_up(names.fetch_pending_changes(asked_at, LOOKUP_TIMEOUT).await);
+            assert_eq!(names.may_have_missed_changes(), must_ask_again, "it is not registered");
+        }
+        let held_until = Some(Instant::now() + CONFIRM_TIMEOUT);
+        names.lease = watch::channel(LeaseStatus { held_until, ..LeaseStatus::default() }).1;
+        assert!(names.may_have_missed_changes(), "with a lease it is not cut off");
+        tokio::time::advance(CONFIRM_TIMEOUT).await;
         names.unconfirmed.change(|topics| *topics = ["kept", "lost"].map(String::from).into());
         names.begin_mastership(|topic| topic == "kept");
         assert!(names.may_have_missed_changes());
         assert!(names.unconfirmed.has("kept") && !names.unconfirmed.has("lost"));
+    }
+
+    #[tokio::test]
+    async fn only_lookups_that_are_under_way_count_for_the_limit() {
+        let names = NameCluster::new(&FakeCluster::new(1).client(Default::default()), "a");
+        let mut under_way =
+            Vec::from_iter((0..=LOOKUPS_MAX).filter_map(|n| names.lookup_lock(&n.to_string())));
+        assert_eq!(under_way.len(), LOOKUPS_MAX);
+        under_way.pop();
+        assert!(names.lookup_lock("next").is_some());
     }
 }

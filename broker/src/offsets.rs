@@ -304,6 +304,9 @@ mod tests {
         offsets.flushed().await.unwrap();
         task.abort();
         let offsets = Offsets::open(path).unwrap();
+        let slave = Offsets::open(directory.path().join("slave.json")).unwrap();
+        slave.replace(serde_json::from_slice(&offsets.to_json()).unwrap(), 0);
+        assert_eq!(slave.reset_of("g", "T", 0), Some(2), "the next master can tell it too");
         offsets.commit("g", "T", 0, 6).unwrap();
         offsets.commit("h", "T", 0, 6).unwrap();
         assert_eq!((offsets.get("g", "T", 0), offsets.get("h", "T", 0)), (Some(2), Some(6)));
@@ -319,12 +322,13 @@ mod tests {
     #[tokio::test]
     async fn who_waits_is_told_that_it_failed_and_the_next_write_makes_up_for_it() {
         let directory = tempfile::tempdir().unwrap();
-        let inner = directory.path().join("gone");
+        let inner = directory.path();
         let offsets = Arc::new(Offsets::open(inner.join("offsets.json")).unwrap());
+        std::fs::remove_dir_all(inner).unwrap();
         let task = tokio::spawn(offsets.clone().run(CancellationToken::new()));
         offsets.commit("g", "T", 0, 5).unwrap();
         assert_eq!(offsets.flushed().await.unwrap_err().code, response::SERVICE_NOT_AVAILABLE);
-        std::fs::create_dir(&inner).unwrap();
+        std::fs::create_dir(inner).unwrap();
         offsets.flushed().await.unwrap();
         task.abort();
         offsets.flushed().await.expect_err("nobody writes any more");

@@ -353,15 +353,10 @@ mod tests {
     fn a_delayed_message_finds_its_way_back() {
         let directory = tempfile::tempdir().unwrap();
         let schedule = schedule(directory.path(), vec![1000, 5000]);
-        for (text, level) in [
-            ("DELAY\u{1}2\u{2}", Some(2)),
-            ("DELAY\u{1}18\u{2}", Some(2)),
-            ("DELAY\u{1}0\u{2}", None),
-            ("DELAY\u{1}-1\u{2}", None),
-            ("", None),
-        ] {
-            assert_eq!(schedule.level(text), Ok(level), "{text}");
+        for (asked, level) in [(2, Some(2)), (18, Some(2)), (0, None), (-1, None)] {
+            assert_eq!(schedule.level(&format!("DELAY\u{1}{asked}\u{2}")), Ok(level), "{asked}");
         }
+        assert_eq!(schedule.level(""), Ok(None));
         let mut waiting = message("DELAY\u{1}2\u{2}");
         schedule.delay_if_asked(&mut waiting).unwrap();
         assert_eq!((&*waiting.topic, waiting.queue_id), (SCHEDULE_TOPIC, 1));
@@ -392,5 +387,6 @@ mod tests {
         }
         schedule.take_over(10);
         assert_eq!(due(opened + 70, 0, 20), 1070, "the log was cut below its end at the start");
+        assert!(due(1 << 40, 0, 5) < 1 << 30, "the count of a former master is ignored");
     }
 }

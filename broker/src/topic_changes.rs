@@ -175,6 +175,9 @@ mod tests {
             changes.add(&format!("topic-{index}"), at("c", 10 + index));
         }
         assert!(changes.by_topic.len() <= TOPICS_MAX);
-        assert!(changes.is_late(&format!("topic-{TOPICS_MAX}"), at("c", 10)));
+        let recent = format!("topic-{}", TOPICS_MAX - 2);
+        assert!(changes.is_late(&recent, at("c", 10)), "only the older changes are forgotten");
+        changes.add("T", at("other", 1));
+        assert!(!changes.is_late(&recent, at("other", 2)), "each cluster has indices of its own");
     }
 }

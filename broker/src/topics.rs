@@ -288,20 +288,13 @@ mod tests {
     fn a_broker_begins_with_rocketmq_s_system_topics() {
         let mut table = table(&config(&[]));
         let names: Vec<_> = table.topics.keys().map(String::as_str).collect();
-        let expected = [
-            "BenchmarkTest",
-            "DefaultCluster",
-            "OFFSET_MOVED_EVENT",
-            "RMQ_SYS_TRACE_TOPIC",
-            "SCHEDULE_TOPIC_XXXX",
-            "SELF_TEST_TOPIC",
-            "TBW102",
-            "broker-a",
-        ];
-        assert_eq!(names, expected);
+        let expected = "BenchmarkTest DefaultCluster OFFSET_MOVED_EVENT RMQ_SYS_TRACE_TOPIC \
+                        SCHEDULE_TOPIC_XXXX SELF_TEST_TOPIC TBW102 broker-a";
+        assert_eq!(names.join(" "), expected);
         assert_eq!(table.topics["SCHEDULE_TOPIC_XXXX"], topic_of(18, 6));
         assert_eq!(table.topics["TBW102"], topic_of(4, 7));
         assert!(!table.add_system_topics(&config(&[])), "a restart changes nothing");
+        assert!(table.add_system_topics(&config(&["--default-topic-queues=8"])));
         let changed = table.add_system_topics(&config(&["--auto-create-topics=false"]));
         assert!(changed && !table.topics.contains_key("TBW102"), "but a changed switch does");
     }

@@ -4,7 +4,7 @@ use signpost_local::http;
 use signpost_remoting::response;
 use signpost_testkit::assert_contains;
 
-use crate::support::{SOON, Stage, Tables, topic_fields as topic};
+use crate::support::{Peer, SOON, Stage, Tables, topic_fields as topic};
 
 #[tokio::test]
 async fn topics_are_made_changed_shown_and_deleted_and_the_name_cluster_knows() {
@@ -93,31 +93,25 @@ async fn queues_groups_and_progress_are_shown_as_mqadmin_reads_them() {
     let all = consumer.show(201, &[]).await;
     assert_contains(&all, &[r#""groupName":"g""#, r#""retryMaxTimes":3"#]);
     assert_contains(&consumer.show(352, &[("group", "g")]).await, &[r#""retryMaxTimes":3"#]);
+    let other = Peer::new(&stage.broker, "h", "c2");
+    assert_eq!(other.commit("T", "1", "1").await, 0);
+    assert_eq!(consumer.call(207, &[("groupName", "h")]).await.code, 0);
     for field in ["cleanOffset", "removeOffset"] {
         assert_eq!(consumer.commit("T", "1", "2").await, 0);
         assert_eq!(consumer.call(207, &[("groupName", "g"), (field, "true")]).await.code, 0);
         assert_eq!(consumer.call(352, &[("group", "g")]).await.code, 26);
         assert_eq!(consumer.show(208, &[("consumerGroup", "g")]).await, nobody, "{field}");
     }
+    assert_eq!(other.progress("T", "1").await, "1", "nobody has asked to remove this offset");
 
     let shown = consumer.show(28, &[]).await;
     let table: serde_json::Value = serde_json::from_str(&shown).unwrap();
-    for key in [
-        "brokerVersionDesc",
-        "putTps",
-        "getTransferedTps",
-        "getTransferredTps",
-        "sendThreadPoolQueueSize",
-        "pullThreadPoolQueueSize",
-        "sendThreadPoolQueueHeadWaitTimeMills",
-        "pullThreadPoolQueueHeadWaitTimeMills",
-        "pageCacheLockTimeMills",
-        "earliestMessageTimeStamp",
-        "commitLogDiskRatio",
-        "brokerActive",
-        "msgPutTotalYesterdayMorning",
-        "msgGetTotalTodayNow",
-    ] {
+    let keys = "brokerVersionDesc putTps getTransferedTps getTransferredTps \
+                sendThreadPoolQueueSize sendThreadPoolQueueHeadWaitTimeMills \
+                pullThreadPoolQueueSize pullThreadPoolQueueHeadWaitTimeMills \
+                pageCacheLockTimeMills earliestMessageTimeStamp commitLogDiskRatio brokerActive \
+                msgPutTotalYesterdayMorning msgGetTotalTodayNow";
+    for key in keys.split(' ') {
         assert!(table["table"][key].is_string(), "{key} in {shown}");
     }
     assert_eq!(table["table"]["msgPutTotalTodayNow"], "3");

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
+use serde_json::json;
 use signpost_remoting::RemotingCommand;
 use signpost_remoting::body::consumers::ConsumerIds;
 use signpost_testkit::requests::command;
@@ -133,6 +134,12 @@ async fn invented_queues_and_long_ids_do_not_fill_the_table_of_locks() {
     let elsewhere = r#"{"clientId":"c","consumerGroup":"g","mqSet":[{"brokerName":"other","queueId":0,"topic":"T"}]}"#;
     assert_eq!(text(&client.post(41, elsewhere).await), none);
     assert_eq!(stage.client(&"c".repeat(1025)).lock(41, "T", &[0]).await.code, 1);
+    // Heartbeats are bounded too.
+    for (id, group, other) in [(1025, 1, 0), (1, 256, 0), (1, 1, 1 << 20)] {
+        let [id, group, other] = [id, group, other].map(|bytes| "x".repeat(bytes));
+        let beat = json!({"clientID": id, "producerDataSet": [{"groupName": group}], "x": other});
+        assert_code(&client.post(34, beat.to_string()).await, 1);
+    }
 }
 
 #[tokio::test]

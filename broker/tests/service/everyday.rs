@@ -5,7 +5,7 @@ use signpost_remoting::response;
 use signpost_testkit::assert_contains;
 use signpost_testkit::wait::PATIENCE;
 
-use crate::support::{Stage, text, topic_fields, try_start};
+use crate::support::{Stage, soon, text, topic_fields, try_start};
 
 #[tokio::test]
 async fn a_group_goes_on_from_where_it_is_set_whether_it_is_there_or_not() {
@@ -23,6 +23,7 @@ async fn a_group_goes_on_from_where_it_is_set_whether_it_is_there_or_not() {
     assert_contains(&text(&reset(&[]).await), &[r#""queueId":1,"topic":"T"}:0"#]);
     assert_eq!(consumer.commit("T", "1", "3").await, 0);
     assert_eq!(consumer.progress("T", "1").await, "0");
+    assert_eq!(consumer.pull("T", 0, 0).await.remark, "OFFSET_RESET", "each queue is told");
     let moved = consumer.pull("T", 1, 3).await;
     assert_eq!((moved.code, moved.next), (response::PULL_OFFSET_MOVED, 0), "{moved:?}");
     assert_eq!(consumer.pull("T", 1, 0).await.bodies(), ["0", "1", "2"]);
@@ -32,7 +33,7 @@ async fn a_group_goes_on_from_where_it_is_set_whether_it_is_there_or_not() {
     // A held pull ends at once. Its consumer may have given it up, so only the next pull is told.
     let while_held = async {
         consumer.until_pulls_are_held(1).await;
-        assert_eq!(reset(&[]).await.code, 0);
+        assert_eq!(reset(&[("isForce", "false")]).await.code, 0);
     };
     let held = tokio::time::timeout(PATIENCE, consumer.pull_held("T", 1, 3, 60_000));
     assert_eq!(tokio::join!(held, while_held).0.unwrap().code, response::PULL_NOT_FOUND);
@@ -48,9 +49,12 @@ async fn a_group_goes_on_from_where_it_is_set_whether_it_is_there_or_not() {
     assert_eq!(reset(&[("queueId", "1"), ("offset", "4")]).await.code, response::SYSTEM_ERROR);
     assert_eq!(reset(&[("topic", "Nowhere")]).await.code, response::TOPIC_NOT_EXIST);
     // Another group may begin where this one is.
-    let clone = async |from| consumer.call(314, &[("srcGroup", from), ("destGroup", "h")]).await;
-    assert_eq!(clone("nobody").await.code, response::QUERY_NOT_FOUND);
-    assert_eq!(clone("g").await.code, 0);
+    for (from, topic, code) in [("nobody", "", 22), ("g", "U", 22), ("g", "", 0)] {
+        let fields = [("srcGroup", from), ("destGroup", "h"), ("topic", topic)];
+        assert_eq!(consumer.call(314, &fields).await.code, code, "{fields:?}");
+    }
+    let on_disk = std::fs::read_to_string(stage.config.data_dir.join("consumerOffset.json"));
+    assert_contains(&on_disk.unwrap(), &["T@h"]);
     let theirs = [("consumerGroup", "h"), ("topic", "T"), ("queueId", "1")];
     assert_eq!(consumer.offset(14, &theirs).await, "1");
 
@@ -75,6 +79,7 @@ async fn a_topic_s_attributes_are_judged_kept_and_shown() {
     assert_eq!(compacted.code, response::INVALID_PARAMETER);
     assert_contains(&compacted.remark.unwrap(), &["does not have cleanup.policy=COMPACTION"]);
     assert_eq!(operator.call(351, &[("topic", "Made")]).await.code, 17, "nothing was made");
+    assert_eq!(operator.call(17, &topic("+message.type=NORMAL")).await.code, 0);
     assert_eq!(operator.call(17, &topic("+message.type=FIFO")).await.code, 0);
     assert_eq!(operator.call(17, &topic("")).await.code, 0, "a change keeps what it does not name");
 
@@ -84,7 +89,7 @@ async fn a_topic_s_attributes_are_judged_kept_and_shown() {
     assert!(operator.show(351, &[("topic", "Made")]).await.contains(kept));
     assert!(operator.show(21, &[]).await.contains(kept));
     assert_eq!(operator.call(215, &[("topic", "Made")]).await.code, 0);
-    assert_eq!(operator.call(17, &topic("")).await.code, 0);
+    soon("a send creates it anew", async || operator.send("Made", 0, "x").await.code == 0).await;
     assert_contains(&operator.show(351, &[("topic", "Made")]).await, &[r#""attributes":{}"#]);
 }
 
@@ -136,12 +141,14 @@ async fn dashboards_see_what_passes_who_is_there_and_what_the_broker_was_told() 
     let status = consumer.show(223, &[("group", "g"), ("topic", "T")]).await;
     let expected = r#"{"consumerTable":{"c1":{"asked":221}},"messageQueueTable":{}}"#;
     assert_eq!(status, expected);
+    let absent = [("group", "g"), ("topic", "T"), ("clientAddr", "c2")];
+    assert_eq!(consumer.call(223, &absent).await.code, response::SYSTEM_ERROR);
 }
 
 #[tokio::test]
 async fn the_broker_shares_queues_out_for_consumers_that_ask_it() {
     let stage = Stage::start(&[]).await;
-    let route = r#"{"queueDatas":[{"brokerName":"b2","perm":6,"readQueueNums":2,"writeQueueNums":2},{"brokerName":"broker-a","perm":6,"readQueueNums":3,"writeQueueNums":3}]}"#;
+    let route = r#"{"queueDatas":[{"brokerName":"broker-a","perm":6,"readQueueNums":3,"writeQueueNums":3},{"brokerName":"b2","perm":6,"readQueueNums":2,"writeQueueNums":2}]}"#;
     stage.names.set_route("T", route);
     let consumers = [stage.member("g", "c1", &["T"]).await, stage.member("g", "c2", &["T"]).await];
     let share = async |id: &str, strategy: &str, topic: &str| {

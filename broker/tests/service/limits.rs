@@ -118,8 +118,9 @@ async fn a_pull_of_what_has_gone_is_told_where_to_go_on() {
     assert!(pulled.min > 0 && pulled.next == pulled.min && pulled.max == 40);
     let rest = consumer.pull("T", 0, pulled.next).await;
     assert_eq!((rest.code, rest.messages[0].queue_offset), (0, pulled.min));
-    let minimum = consumer.offset(31, &[("topic", "T"), ("queueId", "0")]).await;
-    assert!(minimum.parse::<i64>().unwrap() > 0);
+    let queue = [("topic", "T"), ("queueId", "0"), ("consumerGroup", "new")];
+    assert!(consumer.offset(31, &queue).await.parse::<i64>().unwrap() > 0);
+    assert_eq!(consumer.call(14, &queue).await.code, response::QUERY_NOT_FOUND, "0 has gone");
 }
 
 #[tokio::test]

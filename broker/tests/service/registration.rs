@@ -20,7 +20,7 @@ use crate::support::{Names, Peer, SOON, Stage, assert_code, config, know, start}
 
 #[tokio::test]
 async fn it_registers_once_renews_patches_and_unregisters() {
-    let stage = Stage::start(&[]).await;
+    let stage = Stage::start(&["--advertise=127.0.0.1:0"]).await;
     let heartbeats = || stage.names.fake.count(&Method::POST, "/heartbeat");
     until_true("three heartbeats", || heartbeats() >= 3).await;
     let registrations = stage.names.tables().registrations.clone();
@@ -92,6 +92,7 @@ async fn without_any_name_replica_it_serves_what_it_knows_and_registers_when_one
     let producer = Peer::new(&broker, "g", "p");
     producer.store("Known", 0, &["x"]).await;
     assert_code(&producer.send("Fresh", 0, "x").await, response::SERVICE_NOT_AVAILABLE);
+    assert_code(&producer.call(351, &[("topic", "Fresh")]).await, response::TOPIC_NOT_EXIST);
     let names = Names::start_on(port.listen(128).unwrap());
     let send = || async { Ok::<_, ()>(producer.send("Fresh", 0, "x").await) };
     until_seen("a new topic is taken", send, |answer| answer.code == 0).await;

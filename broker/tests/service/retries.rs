@@ -144,7 +144,7 @@ async fn what_fails_comes_again_until_it_becomes_a_dead_letter() {
     assert_eq!(second.property("RETRY_TOPIC"), Some("T"));
     assert_eq!(second.property("ORIGIN_MESSAGE_ID"), Some(&*first.offset_id()));
     assert_eq!(second.property("UNIQ_KEY"), Some("ID1"));
-    assert_eq!(second.property("DELAY"), Some("3"));
+    assert_eq!((second.property("DELAY"), second.property("REAL_QID")), (Some("3"), Some("0")));
     assert_eq!(second.body, first.body);
     send_back(&consumer, &second, &[]).await;
     let third = consumer.first("%RETRY%g", 0, 1).await;

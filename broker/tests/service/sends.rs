@@ -27,10 +27,10 @@ async fn a_batch_may_come_with_the_code_of_a_single_message() {
 async fn all_three_codes_are_stored_as_they_were_sent() {
     let stage = Stage::start(&[]).await;
     let producer = stage.producer();
-    let mut answers = Vec::new();
+    let (mut answers, single) = (Vec::new(), header_with("T", 2, "CLUSTER", "is replaced"));
     for (code, kind) in [(10, HeaderKind::Json), (310, HeaderKind::Json), (310, HeaderKind::Binary)]
     {
-        let command = RemotingCommand { header: kind, ..command(code, &header("T", 2), "hello") };
+        let command = RemotingCommand { header: kind, ..command(code, &single, "hello") };
         let answer = producer.ask(command).await;
         assert_eq!((answer.code, answer.header, &answer.remark), (0, kind, &None), "{answer:?}");
         answers.push(SendResponse::from_ext(&answer.ext).unwrap());
@@ -84,7 +84,12 @@ async fn refusals() {
     let with = |key, value: &str| header_with("T", 0, key, value);
     let no_default = SendHeader { default_topic: String::new(), ..header("Unknown", 0) };
     let wrapped = SendHeader { sys_flag: 0xC0, ..header("T", 0) };
+    let prepared = SendHeader { sys_flag: 0x4, ..header("T", 0) };
+    let batch = |topic, text| command(320, &header(topic, 0), batch_of(&[("x", text)]));
     for (what, sent, code) in [
+        ("prepared", send(&prepared, "x"), response::NO_PERMISSION),
+        ("batch of retries", batch("%RETRY%g", ""), response::MESSAGE_ILLEGAL),
+        ("delayed batch", batch("T", "DELAY\u{1}1\u{2}"), response::MESSAGE_ILLEGAL),
         ("wrapped", send(&wrapped, "x"), response::MESSAGE_ILLEGAL),
         ("queue", send(&header("T", 4), "x"), response::SYSTEM_ERROR),
         ("name", send(&header("a b", 0), "x"), response::SYSTEM_ERROR),
@@ -94,7 +99,7 @@ async fn refusals() {
         ("unknown", send(&no_default, "x"), response::TOPIC_NOT_EXIST),
         ("read only", send(&header("ReadOnly", 0), "x"), response::NO_PERMISSION),
         ("size", send(&header("T", 0), vec![0; 20_000]), response::MESSAGE_ILLEGAL),
-        ("properties", send(&with("K", &"v".repeat(32_767)), "x"), response::MESSAGE_ILLEGAL),
+        ("properties", send(&with("K", &"v".repeat(32_700)), "x"), response::MESSAGE_ILLEGAL),
         ("timer", send(&with("TIMER_DELAY_SEC", "3"), "x"), response::MESSAGE_ILLEGAL),
         ("transaction", send(&with("TRAN_MSG", "true"), "x"), response::NO_PERMISSION),
         ("request", send(&with("REPLY_TO_CLIENT", "c"), "x"), response::MESSAGE_ILLEGAL),

@@ -1,7 +1,7 @@
 //! The broker's topics and those of the name cluster are the same: what is acknowledged can be found.
 
 use std::io::Write as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use axum::http::Method;
@@ -83,7 +83,13 @@ async fn changes_are_finished_though_their_caller_leaves_and_the_broker_stops() 
         std::net::TcpStream::connect(stage.broker.addr()).unwrap().write_all(&frames).unwrap();
         soon("it has begun", async || (tool.ask(question.clone()).await.code == 0) == exists).await;
     }
-    until_created_anew(&stage.restart(&[]).await).await;
+    // The first release does not read these files, so a stop must move their changes into the tables.
+    let are_empty = |data: &Path| {
+        for name in ["topics.changes", "subscriptionGroup.changes"] {
+            assert_eq!(std::fs::read_to_string(data.join(name)).unwrap(), "");
+        }
+    };
+    until_created_anew(&stage.restart_after(are_empty, &[]).await).await;
 }
 
 #[tokio::test]
@@ -344,10 +350,15 @@ async fn a_topic_whose_deletion_has_failed_or_is_pending_takes_no_message() {
     let (stage, obstacle) = failing_to_delete().await;
     stage.producer().store("U", 0, &["other topics are served"]).await;
     std::fs::remove_dir(obstacle).unwrap();
+    // `V` was deleted and created anew. So it exists while its deletion is pending.
+    let anew = r#"{"V":"{\"broker-a\":{\"delete\":6,\"put\":{\"index\":7,\"queues\":{}}}}","T""#;
+    stage.names.tables().pending_topics = Some(DELETE_T.replace(r#"{"T""#, anew));
     until_polled_twice(&stage).await;
     let (client, fields) = (stage.producer(), topic_fields("T", "4", "6"));
-    let (sent, created) = tokio::join!(client.send("T", 0, "early"), client.call(17, &fields));
-    assert_eq!([sent.code, created.code], [SERVICE_NOT_AVAILABLE; 2]);
+    assert_code(&client.call(351, &[("topic", "V")]).await, 0);
+    let send = |topic| client.send(topic, 0, "early");
+    let (to_t, to_v, created) = tokio::join!(send("T"), send("V"), client.call(17, &fields));
+    assert_eq!([to_t.code, to_v.code, created.code], [SERVICE_NOT_AVAILABLE; 3]);
     stage.names.tables().pending_topics = None;
     until_created_anew(&stage).await;
 }
@@ -386,6 +397,9 @@ async fn a_failed_deletion_that_is_not_listed_yet_blocks_the_topic_until_a_later
     assert_eq!(operator.call(215, &at("2", &[("topic", "T")])).await.code, 0);
     until_polled_twice(&stage).await;
     assert_code(&stage.producer().send("T", 0, "would be deleted").await, SERVICE_NOT_AVAILABLE);
+    // Nor does an earlier creation, although it brings the topic back.
+    assert_eq!(operator.call(17, &at("4", &topic_fields("T", "4", "6"))).await.code, 0);
+    assert_code(&stage.producer().send("T", 0, "would be deleted").await, SERVICE_NOT_AVAILABLE);
     assert_eq!(operator.call(17, &at("7", &topic_fields("T", "4", "6"))).await.code, 0);
     stage.producer().store("T", 0, &["new"]).await;
 }
@@ -398,6 +412,7 @@ async fn a_topic_that_could_not_be_created_is_never_reported() {
         operator.call(17, &topic_fields(&format!("T{number}"), "1", "6")).await;
     }
     assert_ne!(operator.call(17, &topic_fields("Refused", "1", "6")).await.code, 0);
+    assert_ne!(operator.send("Refused", 0, "x").await.code, 0);
     until_polled_twice(&stage).await;
     let tables = stage.names.tables();
     assert!(tables.patches.iter().all(|patch| !patch.topics.contains_key("Refused")));
