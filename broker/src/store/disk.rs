@@ -131,7 +131,6 @@ impl Disk for FileDisk {
                 names.extend(entry.file_name().into_string().ok());
             }
         }
-        names.sort_unstable();
         Ok(names)
     }
 

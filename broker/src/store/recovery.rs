@@ -75,7 +75,7 @@ pub(super) fn replay(
             let reason = format!("it has {bytes} bytes, the next file does not begin behind it");
             return Err(damaged(start, start + bytes, reason));
         }
-        if start + bytes <= from && bytes > 0 && next.is_some() {
+        if start + bytes <= from && next.is_some() {
             continue;
         }
         let file = disk.open(LOG_DIRECTORY, start).context("open a segment")?;
