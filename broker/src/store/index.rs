@@ -255,7 +255,7 @@ mod tests {
         assert_eq!(again.bytes[HEADER_BYTES..], image.bytes[HEADER_BYTES..]);
         wrong[19] ^= 1;
         assert!(Image::restore(shape, image.header, &wrong).is_none(), "a wrong chain");
-        assert!(Image::restore(shape, image.header, &entries[20..]).is_none(), "one is missing");
+        assert!(Image::restore(shape, image.header, &entries[..20]).is_none(), "some are missing");
     }
 
     #[test]

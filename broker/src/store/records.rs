@@ -258,7 +258,8 @@ mod tests {
 
     #[test]
     fn a_record_is_what_its_entry_says_or_refused() {
-        let message = super::super::tests::message(7);
+        // It is so short that the flag of an IPv6 host makes its fields reach beyond its end.
+        let message = super::super::bare_message("T", "body".into());
         let mut bytes = bytes::BytesMut::new();
         message.encode_into(&mut bytes).unwrap();
         let entry = Entry { physical_offset: 0, bytes: bytes.len() as u32, code: 0 };
@@ -266,12 +267,9 @@ mod tests {
         assert!(is_wanted(&bytes, &wanted));
         assert!(!is_wanted(&bytes, &Wanted { queue_offset: 1, ..wanted }));
         assert!(!is_wanted(&bytes, &Wanted { queue_id: 9, ..wanted }));
-        let body_at = BODY_LENGTH_AT + 4;
-        bytes[body_at] ^= 1;
-        assert!(!is_wanted(&bytes, &wanted));
-        bytes[body_at] ^= 1;
-        assert!(is_wanted(&bytes, &wanted));
-        // A consumer stops at a record that it cannot decode.
+        let entry = Entry { physical_offset: 1, ..entry };
+        assert!(!is_wanted(&bytes, &Wanted { entry, ..wanted }));
+        // A consumer stops at a record that it cannot decode, or whose body has another checksum.
         for bit in 0..8 * bytes.len() {
             let mut damaged = bytes.clone();
             damaged[bit / 8] ^= 1 << (bit % 8);

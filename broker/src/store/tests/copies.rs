@@ -3,6 +3,7 @@
 use bytes::BytesMut;
 
 use super::super::epochs::{Epoch, Epochs};
+use super::super::replica_file::ReplicaFile;
 use super::super::{LogState, Piece};
 use super::*;
 
@@ -45,7 +46,9 @@ impl MasterLog {
             received.extend_from_slice(block);
             while let Some(piece) = Piece::take(&mut received, offset).unwrap() {
                 offset = piece.end();
+                let blank_end = if piece.ends_segment { offset } else { offset + 8 };
                 slave.copy(piece, epochs).await?;
+                assert!(slave.reader().segment_start(blank_end - 1).is_some(), "a blank must fit");
                 *reported = offset;
             }
         }
@@ -75,8 +78,10 @@ impl MasterLog {
             disk.state().operations_left = Some(operations);
             let is_done = self.copy_to(&slave, &mut reported).await.is_ok();
             cut_power(slave, &disk, operations);
-            let (slave, recovery) = open(&disk, SLAVE);
+            let cut_at = || ReplicaFile::read(&disk).unwrap().and_then(|file| file.cut_at);
+            let (announced, (slave, recovery)) = (cut_at(), open(&disk, SLAVE));
             let end = recovery.end_offset;
+            assert_eq!((end, cut_at()), (announced.unwrap_or(end), None), "a start ends a cut");
             assert!(end >= reported, "cut after {operations}: {recovery:?} lacks {reported}");
             self.copy_to(&slave, &mut reported).await.unwrap();
             self.assert_equals(&slave);
@@ -125,12 +130,16 @@ async fn a_store_that_had_no_group_is_copied_whole_whatever_the_size_of_segments
 
 #[tokio::test]
 async fn what_a_slave_has_reported_survives_every_power_cut() {
-    let master = master_of(&SimDisk::default(), MASTER, 1).await;
+    let disk = SimDisk::default();
+    let master = master_of(&disk, MASTER, 1).await;
     send(&master, 0..14).await;
     // This looks like a record that a power cut has torn.
     let odd = StoredMessage { properties: "KEYS\u{1}\0\0\0".to_owned(), ..message(14) };
     master.append(vec![odd]).unwrap().await.unwrap();
-    send(&master, 15..20).await;
+    let last = send(&master, 15..20).await[4].physical_offset.unsigned_abs();
+    let (torn, at) = (disk.copy(), last + message(19).encoded_bytes() as u64 - 1);
+    overwrite(&torn, at / 4096 * 4096, at % 4096, &[0]);
+    assert_eq!(open(&torn, MASTER).1.messages, 19, "the master cuts only what is really torn");
     MasterLog::of(&master).await.survives_power_cuts(&SimDisk::default()).await;
 }
 
@@ -171,6 +180,22 @@ async fn an_expired_queue_keeps_its_end_when_its_next_message_and_a_deletion_are
     successor.begin_epoch(3).await.unwrap();
     MasterLog::of(&successor).await.copy_to(&store, &mut 0).await.unwrap();
     assert_eq!(store.reader().stored_bounds("Topic1", 0).max_offset, 5);
+}
+
+#[tokio::test]
+async fn only_a_slave_cuts_its_log_and_only_where_a_record_begins() {
+    let store = master_of(&SimDisk::default(), MASTER, 2).await;
+    let second = send(&store, [0, 0]).await[1].physical_offset.unsigned_abs();
+    let LogState { epochs, end, .. } = store.log_state().await.unwrap();
+    assert_contains(&store.truncate(second, &epochs).await.unwrap_err(), &["cannot be cut"]);
+    assert_contains(&store.start_over(0).await.unwrap_err(), &["not that of a slave"]);
+    store.stand_by().await.unwrap();
+    assert_contains(&store.truncate(end + 1, &epochs).await.unwrap_err(), &["cannot be cut"]);
+    assert_contains(&store.truncate(end - 1, &epochs).await.unwrap_err(), &["no record begins"]);
+    assert_contains(&store.begin_epoch(2).await.unwrap_err(), &["it has epoch 2"]);
+    store.truncate(second, &epochs).await.unwrap();
+    store.begin_epoch(3).await.unwrap();
+    assert_eq!(send(&store, [0]).await[0].queue_offset, 1, "the offset that was cut is free again");
 }
 
 /// The slave may have what its master has not synced, or lack what it has. Either of them may be elected afterwards.
@@ -269,7 +294,7 @@ async fn damage_in_the_log_of_a_slave_is_not_cut_off() {
 #[tokio::test]
 async fn the_log_of_a_stock_master_is_kept_record_by_record() {
     let mut bytes = BytesMut::new();
-    for (number, queue_offset) in [(0, 0), (6, 1), (12, 0), (18, 1), (24, 2)] {
+    for (number, queue_offset) in [(0, 0), (6, 4), (12, 0), (18, 1), (24, 2)] {
         let physical_offset = bytes.len() as i64;
         StoredMessage { physical_offset, queue_offset, ..message(number) }
             .encode_into(&mut bytes)

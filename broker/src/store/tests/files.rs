@@ -99,13 +99,17 @@ async fn files_that_are_not_what_the_checkpoint_says_are_rebuilt() {
         let (directory, start) = disk.files("consumequeue").pop().unwrap();
         disk.remove(&directory, start).unwrap();
     });
-    wrong("an index file is blank", &|disk| {
-        disk.open("index", disk.files("index")[0].1).unwrap().write_all_at(&[0; 40], 0).unwrap();
-    });
-    wrong("an index entry of the last file is another", &|disk| {
-        let (_, last) = disk.files("index").pop().unwrap();
-        disk.open("index", last).unwrap().write_all_at(&[9; 20], 40 + 8 * 4 + 20).unwrap();
-    });
+    let (queue, last_index) = ("consumequeue/Topic0/0", whole.files("index").pop().unwrap().1);
+    for (what, directory, start, at, bytes) in [
+        ("a queue's first entry", queue, 0, 0, &[9; 20][..]),
+        ("a queue's last entry", queue, 16 * 20, 0, &[0; 20]),
+        ("the first offset of a full index file", "index", 0, 16, &[9]),
+        ("the slots of a full index file", "index", 0, 32, &[9]),
+        ("the count of a full index file", "index", 0, 36, &[9]),
+        ("an entry of the last index file", "index", last_index, 40 + 8 * 4 + 20, &[9; 20]),
+    ] {
+        wrong(what, &|disk| disk.open(directory, start).unwrap().write_all_at(bytes, at).unwrap());
+    }
 }
 
 #[tokio::test]

@@ -46,8 +46,10 @@ async fn damage_before_acknowledged_messages_is_an_error_and_changes_nothing() {
     let (disk, store) = filled(OPTIONS, 0).await;
     let placed = send(&store, 0..40).await;
     store.close();
+    // No later mark of its segment says that this one was whole.
+    let last_of_segment = placed.partition_point(|one| one.physical_offset < 4096) - 1;
     // Each of: first segment, a middle one, the last; in the size, the body, the properties, a mark.
-    for number in [1, 20, 38, 39] {
+    for number in [1, last_of_segment, 20, 38, 39] {
         let at = placed[number].physical_offset as u64;
         let record = message(number as u32).encoded_bytes() as u64;
         for offset in [at, at + 4, at + 90, at + record - 1, at + record + 30, at + record + 100] {
@@ -58,7 +60,10 @@ async fn damage_before_acknowledged_messages_is_an_error_and_changes_nothing() {
             let segment = || log_bytes(&there, start, 0, OPTIONS.segment_bytes as usize);
             let damaged = segment();
             let error = refused_as_damaged(&there, OPTIONS);
-            assert_contains(&error, &["restore the file from a complete copy", "rename it back"]);
+            assert_contains(
+                &error,
+                &[&format!("offset {at} "), "a complete copy", "rename it back"],
+            );
             assert_eq!(segment(), damaged, "the damaged file was changed");
         }
     }
@@ -69,10 +74,11 @@ async fn a_missing_or_short_segment_is_an_error() {
     let (disk, store) = filled(OPTIONS, 40).await;
     store.close();
     let second = OPTIONS.segment_bytes;
-    let (missing, short) = (log_alone(&disk), log_alone(&disk));
+    let [no_first, missing, short] = [(); 3].map(|()| disk.copy());
+    no_first.remove("commitlog", 0).unwrap();
     missing.remove("commitlog", second).unwrap();
     short.open("commitlog", second).unwrap().clear(100, 100).unwrap();
-    for there in [missing, short] {
+    for there in [log_alone(&missing), log_alone(&short), no_first, missing, short] {
         refused_as_damaged(&there, OPTIONS);
     }
 }
@@ -201,7 +207,7 @@ async fn what_cannot_fit_or_wait_is_refused_at_once() {
     let error = store.append(vec![message(1), long]).unwrap().await.unwrap_err();
     assert!(matches!(error, StoreError::Illegal(_)), "{error}");
     let placed = of_size(3, 1000).expect("nothing else is pending").await.unwrap();
-    assert_eq!(placed[0].queue_offset, 0, "refused messages take no offset");
+    assert_eq!((placed[0].queue_offset, placed[0].physical_offset), (0, 0), "nothing is left");
 
     let half = || of_size(3, 500);
     let first = half().unwrap();

@@ -129,6 +129,7 @@ async fn a_filling_disk_takes_the_oldest_segments_and_then_refuses() {
     disk.state().used_ratio = 0.86;
     let cleaned = clean(&store, 0);
     assert_eq!((cleaned.expired, cleaned.forced, cleaned.refusing), (0, 10, false));
+    assert_eq!(disk.files("commitlog").len(), segments - 10);
     send(&store, 200..201).await;
 
     disk.state().used_ratio = 0.95;

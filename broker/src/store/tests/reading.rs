@@ -104,6 +104,21 @@ async fn an_unreadable_queue_does_not_look_empty() {
     assert!(store.reader().read("Topic0", 0, 1_000, ALL, &|_| true).is_err());
 }
 
+/// `Aa` and `BB` have the same hash. The index tells times only to the second.
+#[tokio::test]
+async fn a_search_by_key_finds_only_its_topic_key_and_time_and_the_latest_first() {
+    let (_disk, store) = filled(StoreOptions { wall_ms: || 5000, ..OPTIONS }, 0).await;
+    for (topic, keys) in [("Aa", "Aa"), ("BB", "Aa"), ("Aa", "BB"), ("Aa", "Aa Aa")] {
+        let mut one = bare_message(topic, Bytes::new());
+        (one.properties, one.born_host) = (format!("KEYS\u{1}{keys}"), "[::1]:1".parse().unwrap());
+        store.append(vec![one]).unwrap().await.unwrap();
+    }
+    let found = |from_ms| decoded(&store.reader().by_key("Aa", "Aa", 8, from_ms, 6000).unwrap());
+    assert_eq!(Vec::from_iter(found(5000).iter().map(|one| one.queue_offset)), [2, 0]);
+    assert_eq!(found(5001), []);
+    assert_eq!(store.reader().store_time("Aa", 0, 0).unwrap(), Some(5000), "after an IPv6 host");
+}
+
 /// A wall clock that a test turns.
 static WALL_MS: AtomicI64 = AtomicI64::new(0);
 
