@@ -226,7 +226,9 @@ async fn an_asynchronous_master_waits_for_no_slave_and_the_others_follow_its_suc
 async fn a_new_master_goes_by_its_log_if_that_lacks_a_delivery_or_a_deletion() {
     let (mut cluster, client) = (Cluster::upgraded(Settings::calm()).await, client());
     let [mut master, mut slave] = [(); 2].map(|()| Member::prepare(&mut cluster));
-    let (link, options) = (Proxy::start(&[master.ha]).await, "--replicate async --delay-levels 3s");
+    let link = Proxy::start(&[master.ha]).await;
+    // The slave's log must be read within the delay, so it is small.
+    let options = "--replicate async --delay-levels 3s --segment-size 1MiB --message-size-max 4KiB";
     master.start(&format!("{options} --ha-advertise {}", link.address));
     led_by(&cluster, master.address, 1).await;
     slave.start(options);
@@ -248,16 +250,18 @@ async fn a_new_master_goes_by_its_log_if_that_lacks_a_delivery_or_a_deletion() {
     until_seen("it is delivered", progress, |table| table["offsetTable"]["1"] == 1).await;
     // The tables use another connection. The slave copies the topics once more, and the other tables twice.
     insist(&client, master.address, update_topic("later", 1, 1, 6)).await;
-    for offset in ["0", "1"] {
-        let call = |code| offset_request(code, "g", TOPIC, offset);
-        insist(&client, master.address, call(request::UPDATE_CONSUMER_OFFSET)).await;
-        let ask = || done(&client, slave.address, call(request::QUERY_CONSUMER_OFFSET));
+    let call = |code, offset| offset_request(code, "g", TOPIC, offset);
+    let ask = || done(&client, slave.address, call(request::QUERY_CONSUMER_OFFSET, ""));
+    for offset in ["0", "2"] {
+        insist(&client, master.address, call(request::UPDATE_CONSUMER_OFFSET, offset)).await;
         until_seen("a copy", ask, |seen| seen.ext.get("offset") == Some(offset)).await;
     }
     let later = command(request::GET_TOPIC_CONFIG, &[("topic", "later")]);
     insist(&client, slave.address, later).await;
     master.kill();
     serves(&client, slave.address, TOPIC, &["delayed"]).await;
+    until_seen("no offset is beyond the log", ask, |seen| seen.ext.get("offset") != Some("2"))
+        .await;
     serves(&client, slave.address, "deleted", &["old"]).await;
     done(&client, slave.address, half(request::GET_TOPIC_CONFIG)).await.expect("it is kept");
 }

@@ -34,13 +34,16 @@ async fn a_former_master_cuts_off_what_nobody_was_told_and_no_consumer_has_seen(
     master.process().says("cut the part of the log").await;
     equal_logs(&master.data_dir, &slave.data_dir).await;
     serves(&client, master.address, TOPIC, &["before", "after"]).await;
+    // A member that is forgotten while it runs joins again.
+    cluster.signpost(&format!("groups clean {NAME} --member 1 --force")).await.ok();
+    led_by(&cluster, slave.address, 2).await;
 }
 
 #[tokio::test]
 async fn a_slave_that_was_away_for_longer_than_the_retention_copies_the_log_anew() {
     let options =
         "--message-size-max 64KiB --segment-size 128KiB --retention 2ms --delay-levels 1ms";
-    let ((cluster, master, mut slave), client) = (pair(options).await, client());
+    let ((mut cluster, master, mut slave), client) = (pair(options).await, client());
     insist(&client, master.address, send(TOPIC, "", "old")).await;
     slave.stop().await;
     for _ in 0..8 {
@@ -52,9 +55,11 @@ async fn a_slave_that_was_away_for_longer_than_the_retention_copies_the_log_anew
         if left == 1 { Ok(()) } else { Err(format!("{left} are left")) }
     })
     .await;
-    slave.start(options);
-    led_by(&cluster, master.address, 2).await;
+    let mut new = Member::prepare(&mut cluster);
+    [&mut slave, &mut new].into_iter().for_each(|member| member.start(options));
+    led_by(&cluster, master.address, 3).await;
     equal_logs(&master.data_dir, &slave.data_dir).await;
+    equal_logs(&master.data_dir, &new.data_dir).await;
 }
 
 /// A stop gives up on a name cluster that is slow. A new group would then wait for the master that is still registered.

@@ -3,7 +3,9 @@
 use signpost_client::types::{Alarm, BrokerEntry, Registration};
 use signpost_client::{BrokerIdentity, ReadMode};
 use signpost_remoting::{ExtFields, RemotingCommand, request};
-use tokio::net::TcpListener;
+use signpost_testkit::hex;
+use tokio::io::AsyncWriteExt;
+use tokio::net::{TcpListener, TcpStream};
 
 use super::{Settings, client, once, pair, pair_under};
 use crate::support::calls::messages;
@@ -14,8 +16,15 @@ use crate::support::process::copy_directory;
 use crate::support::program::Ended;
 
 #[tokio::test]
-async fn a_member_says_that_its_ha_port_is_taken_and_that_its_master_has_another_mode() {
-    let (mut cluster, _master, mut slave) = pair("").await;
+async fn members_tell_of_a_false_slave_an_ha_port_that_is_taken_and_a_master_of_another_mode() {
+    let (mut cluster, mut master, mut slave) = pair("").await;
+    for (id, words) in [(1, "with the id 1"), (9, "with the id 9"), (2, "the offset 4294967295")] {
+        let hello_and_report =
+            hex(&format!("00000001 00000000 {id:016} 00000002 00000000ffffffff"));
+        let mut stream = TcpStream::connect(master.ha).await.expect("connected");
+        stream.write_all(&hello_and_report).await.expect("written");
+        master.process().says(words).await;
+    }
     let mut third = Member::prepare(&mut cluster);
     let _taken = TcpListener::bind(third.ha).await.expect("a port of this test");
     third.start("");

@@ -158,6 +158,7 @@ fn a_failed_request_is_forgotten_when_the_slave_has_caught_up() {
 fn the_set_is_never_made_smaller_than_the_minimum() {
     let mut master = pair(rules(2));
     assert_eq!(master.refusal(Duration::ZERO), None);
+    assert!(!master.reported(2, 6, 20), "the slave may have cut its log since");
     master.disconnected(2, 6);
     assert_eq!(master.refusal(Duration::ZERO), None, "that was an earlier connection");
     master.disconnected(2, 7);
