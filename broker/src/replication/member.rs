@@ -228,7 +228,9 @@ impl Member {
                 let staying = self.stay_registered(service, member, epoch);
                 foreign.run_until_cancelled(staying).await.transpose()?;
             }
-            self.keeper = None;
+            if let Some(keeper) = self.keeper.take() {
+                keeper.stop(TIMEOUT).await;
+            }
             Ok(())
         };
         let copying = keep_copying(service, replication, member, epoch, &foreign);

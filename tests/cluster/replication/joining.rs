@@ -1,6 +1,7 @@
 //! A broker that joins a group with a log of its own keeps that log, cuts it, or copies the master's anew.
 
-use signpost_client::BrokerIdentity;
+use signpost_client::types::BrokerList;
+use signpost_client::{BrokerIdentity, ReadMode};
 use signpost_remoting::request;
 
 use super::{client, command, pair, serves};
@@ -99,6 +100,14 @@ async fn an_old_store_may_begin_a_group_and_is_never_cut_as_a_slave() {
     let mut new = Member::prepare(&mut cluster);
     new.start("");
     insist(&client, new.address, send(TOPIC, "", "new")).await;
-    empty.start("");
+    // It registers before it has compared the logs, and leaves the routes long before that lease ends.
+    new.process().pause().await;
+    empty.start("--lease-ttl 1h");
+    let (names, address) = (cluster.client(), empty.address.to_string());
+    let brokers = || names.brokers(ReadMode::Linearizable);
+    let is_listed = |list: &BrokerList| list.brokers.iter().any(|of| of.address == address);
+    until_seen("it is registered", brokers, |read| is_listed(&read.value)).await;
+    new.process().resume();
     empty.process().says("so nothing is cut and nothing copied").await;
+    until_seen("it has left", brokers, |read| !is_listed(&read.value)).await;
 }
