@@ -127,7 +127,7 @@ impl Derived {
             let middle = (high - step).max(low + (high - low) / 2);
             step = step.saturating_mul(2);
             let is_beyond = match self.entry(topic, queue_id, middle)? {
-                Some(one) => one.physical_offset + u64::from(one.bytes) > log_offset,
+                Some(one) => one.physical_offset.saturating_add(one.bytes.into()) > log_offset,
                 // It was removed meanwhile: as old, or with the end of its queue.
                 None => middle >= self.queues.read().bounds(topic, queue_id).min_offset,
             };

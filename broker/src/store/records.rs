@@ -211,7 +211,7 @@ fn is_readable_elsewhere(Segment { bytes, file, .. }: &Segment) -> bool {
 }
 
 fn end_of(wanted: &Wanted) -> u64 {
-    wanted.entry.physical_offset + u64::from(wanted.entry.bytes)
+    wanted.entry.physical_offset.saturating_add(wanted.entry.bytes.into())
 }
 
 /// Whether these bytes are the wanted record, with the same body, and a consumer can decode them. This is called for every
