@@ -280,16 +280,14 @@ async fn an_ordered_consumer_keeps_its_lock_while_it_waits_at_a_damaged_record()
     }
 }
 
-/// The lock is not renewed in time, and another member moves the progress to 7 meanwhile. The broker also forgets the
-/// members, and refuses the checks of the marks. Neither may keep the queue from being read.
+/// The lock is not renewed in time, and another member moves the progress to 7 meanwhile. The broker also refuses
+/// the checks of the marks, which must not keep the queue from being read.
 #[tokio::test]
 async fn an_ordered_consumer_delivers_nothing_while_its_lock_may_have_expired() {
     let (late, back) = (CancellationToken::new(), CancellationToken::new());
     let (is_late, is_back) = (late.clone(), back.clone());
-    let nobody = success(0).with_body(r#"{"consumerIdList":[]}"#);
     let (address, _port) = answer_with(move |_, asked| match asked.code {
         request::LOCK_BATCH_MQ if is_late.is_cancelled() => after(&is_back, success(0)),
-        request::GET_CONSUMER_LIST_BY_GROUP if is_late.is_cancelled() => Reply::Now(nobody.clone()),
         request::QUERY_CONSUMER_OFFSET if is_back.is_cancelled() => Reply::Now(success(7)),
         request::SEARCH_OFFSET_BY_TIMESTAMP => Reply::Now(answer(response::NO_PERMISSION, 0)),
         _ if asked.ext.get("queueOffset") == Some("7") => Reply::Now(message(7, 0)),

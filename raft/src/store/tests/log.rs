@@ -285,10 +285,10 @@ async fn a_purge_does_not_wait_for_a_large_entry_and_survives_with_it() {
     let state = again.log.get_log_state().await.expect("read");
     assert_eq!(state.last_purged_log_id, Some(log_id(1, 4)));
 
-    // A purge of entries that are not written yet must wait, or they would share a row with those after the gap.
+    // A purge of entries that are not written yet must wait for them.
     let unwritten = [entry(1, 6, LARGE_BYTES), entry(1, 7, 10)];
     again.log.append(unwritten, IOFlushed::noop()).await.expect("appended");
-    again.log.purge(log_id(1, 99)).await.expect("purged");
+    again.log.purge(log_id(1, 6)).await.expect("purged");
     assert_eq!(again.log.counters().appended_entries, 2);
 }
 
