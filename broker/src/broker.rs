@@ -37,11 +37,12 @@ use crate::name_replicas;
 use crate::offsets::Offsets;
 use crate::panics::Panics;
 use crate::replication::{Member, Replication};
+use crate::required_tables::RequiredTables;
 use crate::running::{self, Exit, Listeners, RegistrationMode};
 use crate::schedule::Schedule;
 use crate::service::Service;
 use crate::store::disk::FileDisk;
-use crate::store::{LOG_DIRECTORY, Recovery, Store, StoreError};
+use crate::store::{Recovery, Store, StoreError};
 use crate::topics::TopicFile;
 
 const HA_PORT_ADVICE: &str = "by default slaves are served at the port after --listen: choose another one \
@@ -218,18 +219,14 @@ fn open(
     let (now_ms, slave_reads_behind) = (clock::wall_ms(), config.slave_reads_limit()?);
     let (data_dir, lock) = DataDir::open(&config, now_ms.unsigned_abs())?;
     let file = |name: &str| config.data_dir.join(name);
-    let mut parts = vec![LOG_DIRECTORY];
-    let mut part = |name| {
-        parts.push(name);
-        file(name)
-    };
-    let topics = TopicFile::open(part("topics.json"), &config, changes)?;
-    let attributes = TopicAttributes::open(part("topicAttributes.json"))?;
-    let groups = Groups::open(part("subscriptionGroup.json"), config.groups_max)?;
-    let offsets = Arc::new(Offsets::open(part("consumerOffset.json"))?);
+    let mut required = RequiredTables::check(&config.data_dir)?;
+    let topics = TopicFile::open(required.add("topics.json"), &config, changes)?;
+    let attributes = TopicAttributes::open(required.add("topicAttributes.json"))?;
+    let groups = Groups::open(required.add("subscriptionGroup.json"), config.groups_max)?;
+    let offsets = Arc::new(Offsets::open(required.add("consumerOffset.json"))?);
     let clock = Arc::new(Clock::open(file("clock"))?);
     let levels_ms = config.delay_levels_ms();
-    let mut schedule = Schedule::open(part("delayOffset.json"), levels_ms, clock.clone())?;
+    let mut schedule = Schedule::open(required.add("delayOffset.json"), levels_ms, clock.clone())?;
     let name_replicas = name_replicas::remember(file("nameReplicas.json"), names.clone())?;
 
     let held_per_connection = config.in_flight_max - config.in_flight_max / 4;
@@ -248,8 +245,9 @@ fn open(
         offsets.write();
     }
     let log_start = store.reader().stats().log_start;
-    let deletions = Deletions::open(part("deletedTopics.json"), log_start, recovery.end_offset)?;
-    data_dir.require(&parts)?;
+    let deletions =
+        Deletions::open(required.add("deletedTopics.json"), log_start, recovery.end_offset)?;
+    required.store()?;
     let service = Service {
         data_dir: Arc::new(data_dir),
         clock,

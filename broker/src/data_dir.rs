@@ -50,11 +50,6 @@ pub enum DataDirError {
         /// Its member id.
         id: u64,
     },
-    /// It lacks a part that an earlier start has had. Going on without it would lose messages, or repeat them.
-    #[error(
-        "{0} is missing: put it back, or remove its name from `parts` in identity.json to go on with an empty one"
-    )]
-    Missing(PathBuf),
     /// No number above the last incarnation is left.
     #[error("the last incarnation {0} leaves none above it: repair `incarnation` in identity.json")]
     NoIncarnation(u64),
@@ -86,9 +81,6 @@ struct Identity {
     /// Those before it, the last one last.
     #[serde(default)]
     former: Vec<u64>,
-    /// The files and directories that a start must find.
-    #[serde(default)]
-    parts: Vec<String>,
 }
 
 /// A data directory, and the processes that have had it. A registration of theirs is this broker's own.
@@ -117,10 +109,6 @@ impl DataDir {
             let theirs = format!("{}/{}/{}", identity.cluster, identity.name, identity.id);
             let ours = format!("{}/{}/{}", config.cluster, config.name, config.id);
             return Err(DataDirError::OtherBroker { path: path.clone(), theirs, ours });
-        }
-        let mut parts = identity.parts.iter().map(|name| path.join(name));
-        if let Some(part) = parts.find(|part| matches!(part.try_exists(), Ok(false))) {
-            return Err(DataDirError::Missing(part));
         }
         if identity.id != config.id && !identity.has_left && config.replicate.is_none() {
             if !config.leave_group {
@@ -168,15 +156,6 @@ impl DataDir {
         self.change(|identity| Identity { id, has_left: false, ..identity })
     }
 
-    /// Stores the names of files and directories that exist now, and that later starts must find.
-    pub(crate) fn require(&self, parts: &[&str]) -> io::Result<()> {
-        if self.identity.lock().parts == parts {
-            return Ok(());
-        }
-        let parts = parts.iter().map(ToString::to_string).collect();
-        self.change(|identity| Identity { parts, ..identity })
-    }
-
     fn change(&self, change: impl FnOnce(Identity) -> Identity) -> io::Result<()> {
         let mut identity = self.identity.lock();
         let next = change(identity.clone());
@@ -205,7 +184,11 @@ pub fn log_id(data_dir: &Path) -> Result<u64, DataDirError> {
 fn read(file: &Path) -> Result<Option<Identity>, DataDirError> {
     let text = durable::if_found(std::fs::read(file)).map_err(|error| io_error(file, error))?;
     let identity = text.map(|text| serde_json::from_slice(&text)).transpose();
-    identity.map_err(|error| io_error(file, io::Error::new(io::ErrorKind::InvalidData, error)))
+    identity.map_err(|error| {
+        let why =
+            format!("{error}; repair or restore it, because the commit log needs its `logId`");
+        io_error(file, io::Error::new(io::ErrorKind::InvalidData, why))
+    })
 }
 
 fn lock_file(path: &Path) -> Result<File, DataDirError> {

@@ -18,7 +18,7 @@
 //! | `held.rs`, `concurrency_limit.rs` | pulls that wait for a message, and the limit on concurrent reads |
 //! | `schedule.rs` | delayed messages, and their delivery |
 //! | `metrics.rs`, `statistics.rs` | counters; metrics over HTTP |
-//! | `data_dir.rs`, `clock.rs`, `durable.rs` | the data directory and its lock; the time that has really passed; small files that survive a crash |
+//! | `data_dir.rs`, `required_tables.rs`, `clock.rs`, `durable.rs` | the data directory and its lock; the tables that it must have; the time that has really passed; small files that survive a crash |
 //! | [`BrokerConfig`] (`config.rs`), `names.rs`, `refused.rs`, `not_served.rs` | options; legal names; errors as RocketMQ answers them; features that are missing |
 //! | [`store`] | the commit log, and what is built from it: consume queues, index; retention |
 //!
@@ -51,6 +51,7 @@ mod panics;
 mod refused;
 mod replication;
 mod requests;
+mod required_tables;
 mod running;
 mod schedule;
 mod service;

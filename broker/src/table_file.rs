@@ -20,6 +20,7 @@ use signpost_remoting::{body, response};
 use tokio::sync::Mutex;
 
 use crate::refused::Refused;
+use crate::required_tables::{give_up, missing};
 use crate::{clock, durable};
 
 /// Changes may always take this many bytes before the table is written whole again.
@@ -135,11 +136,7 @@ impl<T: Table> TableFile<T> {
         // The table is always written before its changes. Going on without it would overwrite them.
         let changes = changes_of(&path);
         if !path.try_exists()? && changes.metadata().is_ok_and(|file| file.len() > 0) {
-            let (path, changes) = (path.display(), changes.display());
-            let why = format!(
-                "{path} is missing: put it back, or move {changes} away to begin with an empty {what}"
-            );
-            return Err(io::Error::new(io::ErrorKind::NotFound, why));
+            return Err(missing(&path));
         }
         let mut table: T = read_or_create(&path, what)?;
         let changes_bytes = take_changes(&mut table, &changes)?;
@@ -319,9 +316,8 @@ fn take_changes<T: Table>(table: &mut T, path: &Path) -> io::Result<u64> {
 pub(crate) fn read<T: Default + DeserializeOwned>(path: &Path, what: &str) -> io::Result<T> {
     let Some(text) = durable::if_found(std::fs::read(path))? else { return Ok(T::default()) };
     serde_json::from_slice(&text).map_err(|error| {
-        let advice =
-            "repair it, restore it from a copy, or move it away to go on without its content";
-        let what = format!("{} is not a {what} ({error}): {advice}", path.display());
+        let (shown, advice) = (path.display(), give_up(path));
+        let what = format!("{shown} is not a {what} ({error}): repair or restore it. {advice}");
         io::Error::new(io::ErrorKind::InvalidData, what)
     })
 }

@@ -88,8 +88,15 @@ pub(crate) async fn run(options: &BrokerArgs) -> Result<u8, Failure> {
     let started = Broker::start_with(config, names, security).await;
     let mut broker = started.map_err(|error| match error {
         StartError::Config(_) | StartError::Namesrv(_) => Failure::usage(error),
-        StartError::Store(StoreError::Damaged { .. } | StoreError::OtherLog { .. })
-        | StartError::DataDir(DataDirError::Missing(_)) => Failure::cannot_go_on(error),
+        StartError::Store(StoreError::Damaged { .. } | StoreError::OtherLog { .. }) => {
+            Failure::cannot_go_on(error)
+        }
+        StartError::Tables(ref cause)
+        | StartError::DataDir(DataDirError::Io { source: ref cause, .. })
+            if cause.kind() == std::io::ErrorKind::InvalidData =>
+        {
+            Failure::cannot_go_on(error)
+        }
         error => Failure::failed(error),
     })?;
     // It serves clients that know it even while the name cluster is down, so its start does not wait for that.

@@ -86,7 +86,7 @@ pub(crate) use read::Confirmed;
 pub(crate) use replica::LogState;
 
 /// Where in the data directory the log's segments are.
-pub(crate) const LOG_DIRECTORY: &str = "commitlog";
+const LOG_DIRECTORY: &str = "commitlog";
 /// The maximum number of bytes of one append, and so of one record.
 const MAX_APPEND_BYTES: usize = 16 * 1024 * 1024;
 

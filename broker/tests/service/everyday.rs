@@ -171,20 +171,20 @@ async fn the_broker_shares_queues_out_for_consumers_that_ask_it() {
 }
 
 #[tokio::test]
-async fn a_start_names_a_missing_part_until_it_is_put_back_or_given_up() {
+async fn a_start_names_a_missing_table_until_it_is_put_back_or_given_up() {
     let stage = Stage::with_messages("T", 0, &["kept"]).await;
     let Stage { names, broker, directory, config, .. } = stage;
     assert!(broker.shutdown().await.is_clean());
     let file = |name| directory.path().join(name);
-    for name in ["commitlog", "topics.json", "consumerOffset.json", "delayOffset.json"] {
+    for name in ["topics.json", "consumerOffset.json", "delayOffset.json"] {
         std::fs::rename(file(name), file("moved")).unwrap();
-        let error = try_start(&config).await.err().expect("a part is missing");
-        assert_contains(&error.to_string(), &[&format!("{name} is missing"), "`parts`"]);
+        let error = try_start(&config).await.err().expect("a table is missing");
+        assert_contains(&error.to_string(), &[&format!("{name} is missing"), "required away"]);
         std::fs::rename(file("moved"), file(name)).unwrap();
     }
-    let identity = std::fs::read_to_string(file("identity.json")).unwrap();
-    std::fs::write(file("identity.json"), identity.replace("\"delayOffset.json\",", "")).unwrap();
-    std::fs::remove_file(file("delayOffset.json")).unwrap();
+    for name in ["delayOffset.json", "required"] {
+        std::fs::remove_file(file(name)).unwrap();
+    }
     let stage = Stage::start_on(names, directory, &[]).await;
     assert_eq!(stage.consumer(&["T"]).await.pull("T", 0, 0).await.bodies(), ["kept"]);
 }
