@@ -120,7 +120,11 @@ async fn a_pull_of_what_has_gone_is_told_where_to_go_on() {
     assert_eq!((rest.code, rest.messages[0].queue_offset), (0, pulled.min));
     let queue = [("topic", "T"), ("queueId", "0"), ("consumerGroup", "new")];
     assert!(consumer.offset(31, &queue).await.parse::<i64>().unwrap() > 0);
-    assert_eq!(consumer.call(14, &queue).await.code, response::QUERY_NOT_FOUND, "0 has gone");
+    assert_eq!(
+        consumer.call(14, &queue).await.code,
+        response::QUERY_NOT_FOUND,
+        "offset 0 has expired"
+    );
 }
 
 #[tokio::test]

@@ -20,7 +20,8 @@ async fn clusters_and_brokers() {
     let (zone, enable_acting_master) = (Some("east".into()), Some(true));
     replica.register(Register { zone, enable_acting_master, ..registration("a", 1, &["T"]) });
     replica.master_elsewhere("b", &["T"]);
-    assert!(!text(&replica.ask(request(106, &[])).await).contains("slave"), "this is cached");
+    // This request fills the cache.
+    assert!(!text(&replica.ask(request(106, &[])).await).contains("slave"));
     replica.register(stock_broker("a", 1, "slave:10911", &[]));
     let answer = replica.ask(request(106, &[])).await;
     // Bare keys whatever the version, as stock name servers write them.

@@ -86,9 +86,9 @@ async fn a_connection_is_closed_when_nothing_moves_for_the_idle_time() {
 
 #[tokio::test(start_paused = true)]
 async fn a_peer_that_does_not_read_is_not_read_from_and_then_cut_off() {
-    let stall = 5 * SECOND;
+    let stall = 15 * SECOND;
     let server = answering(large).start_with(|limits| {
-        (limits.connection.max_unsent_bytes, limits.connection.stall) = (25_000, stall);
+        (limits.connection.max_unsent_bytes, limits.connection.idle) = (25_000, 3_600 * SECOND);
     });
     let mut raw = server.connect();
     let began = Instant::now();
@@ -211,7 +211,7 @@ async fn when_all_places_are_taken_the_most_silent_connections_make_room() {
     }
     assert!(server.take_reasons().is_empty(), "nobody needs a place");
     for mut silent in silent {
-        // Before the second one is closed, the older `busy` has been silent for long enough, too.
+        // `busy` is older and is silent now too, but a connection that has never asked goes first.
         sleep(3 * SECOND).await;
         new.push(server.connect());
         ask(new.last_mut().unwrap(), 105).await;

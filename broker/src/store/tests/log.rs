@@ -46,7 +46,7 @@ async fn damage_before_acknowledged_messages_is_an_error_and_changes_nothing() {
     let (disk, store) = filled(OPTIONS, 0).await;
     let placed = send(&store, 0..40).await;
     store.close();
-    // No later mark of its segment says that this one was whole.
+    // The last record of a segment has no later mark that proves it whole.
     let last_of_segment = placed.partition_point(|one| one.physical_offset < 4096) - 1;
     // Each of: first segment, a middle one, the last; in the size, the body, the properties, a mark.
     for number in [1, last_of_segment, 20, 38, 39] {

@@ -75,7 +75,7 @@ async fn a_leader_elects_nobody_in_a_new_term_until_it_has_caught_up() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn silence_elects_only_if_a_majority_answers_no_replica_hears_it_and_the_brake_is_off() {
+async fn a_silent_master_is_replaced_only_with_a_majority_and_without_the_brake() {
     for (case, master) in [("silent", 2), ("heard", 1), ("no majority", 1), ("brake", 1)] {
         let [scene, second, third] = [(); 3].map(|()| lone_leader_of_a_pair());
         scene.log.set_status(|status| status.members = Scene::new().log.status().members);

@@ -51,7 +51,7 @@ impl RaftLog {
         snapshot: Option<LogId>,
     ) -> io::Result<()> {
         let LogContents { purged, committed, last, .. } = *self.contents.lock();
-        // Log ids compare by term first, so the mark of another log may have passed its check.
+        // `Mark::check` compares terms first, so it accepts the mark of a longer log of an earlier term.
         if committed > snapshot && committed.index() > last.index() {
             let (committed, last) = (display(committed), display(last));
             let what =
