@@ -48,11 +48,11 @@ fn found(written: Vec<RouteCommand>, history: &[Operation]) -> (usize, u64) {
     (judged.violations.len(), judged.judged)
 }
 
-fn of_intruder(operation: Operation) -> Operation {
+pub(super) fn of_intruder(operation: Operation) -> Operation {
     Operation { client: FIRST_INTRUDER, ..operation }
 }
 
-fn denied(command: RouteCommand) -> Operation {
+pub(super) fn denied(command: RouteCommand) -> Operation {
     let outcome = Outcome::Refused("401 \"unauthorized\" \"no\"".into());
     Operation { outcome, ..refused(command) }
 }
@@ -61,7 +61,7 @@ fn denied(command: RouteCommand) -> Operation {
 fn who_may_write_writes_and_the_others_are_refused() {
     let own = by(certified("operators"), put("k", "a"));
     let history = [wrote(put("k", "a"), 10, 5, 6), of_intruder(denied(put("k", "b")))];
-    assert_eq!(found(vec![own], &history), (0, 1));
+    assert_eq!(found(vec![own.clone(), own], &history), (0, 1), "the second one has no effect");
     // The tables refuse what the leader has let pass.
     let raced = by(outdated("former-operator"), put("k", "b"));
     assert_eq!(found(vec![raced], &history[1..]), (0, 1));
@@ -70,7 +70,9 @@ fn who_may_write_writes_and_the_others_are_refused() {
 #[test]
 fn a_write_that_nobody_may_make_is_caught_by_its_caller() {
     let removed = by(certified("former-operator"), put("k", "a"));
-    assert_eq!(found(vec![removed.clone()], &[]), (1, 0));
+    let open = AccessChange::SetMode { mode: Some(AccessMode::Open), anonymous_reads: None };
+    let tried = by(Identity::Anonymous, RouteCommand::ChangeAccess(open));
+    assert_eq!(found(vec![tried, removed.clone()], &[]), (1, 0), "a refused change opens nothing");
     let opened = vec![set_mode(AccessMode::Open), removed.clone()];
     assert_eq!(found(opened, &[]), (0, 0), "everybody may, in open mode");
     let closed = vec![set_mode(AccessMode::Observe), set_mode(AccessMode::Enforced), removed];
@@ -95,7 +97,8 @@ fn an_intruders_write_under_another_name_is_caught_by_the_history() {
 #[test]
 fn who_may_write_must_not_be_refused() {
     let refused_by_tables = by(outdated("operators"), put("k", "a"));
-    assert_eq!(found(vec![refused_by_tables], &[]), (1, 0));
+    let for_another_reason = of_intruder(refused(put("k", "b")));
+    assert_eq!(found(vec![refused_by_tables], &[for_another_reason]), (1, 0));
     let at =
         |moment| Operation { began: ms(moment), ended: ms(moment + 1), ..denied(put("k", "a")) };
     let intruder = of_intruder(Operation { call: Call::Write(put("k", "b")), ..at(20) });

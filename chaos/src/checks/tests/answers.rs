@@ -1,6 +1,6 @@
 use signpost_namesrv::routes::command::{QueueConfig, RouteCommand};
 
-use super::story::{put, read, register, saw, truth, wrote};
+use super::story::{put, put_if, read, register, saw, truth, wrote};
 use crate::checks::answers::check;
 use crate::history::{Operation, ReadTarget};
 
@@ -24,6 +24,7 @@ fn an_acknowledged_write_that_is_not_in_the_log_is_caught() {
     assert_eq!(wrong(wrote(put("k", "lost"), 4, 0, 1)), 1);
     assert_eq!(wrong(wrote(put("k", "a"), 5, 0, 1)), 1, "at another index");
     assert_eq!(wrong(wrote(register("b", 9), 4, 0, 1)), 1);
+    assert_eq!(wrong(wrote(register("b", 1), 4, 0, 1)), 1, "with another epoch");
     let RouteCommand::Register(mut more) = register("b", 1) else { unreachable!() };
     let one = QueueConfig { read_queues: 1, write_queues: 1, perm: 6, sys_flag: 0, order: false };
     more.topics = [("lost".to_owned(), one)].into_iter().collect();
@@ -32,12 +33,12 @@ fn an_acknowledged_write_that_is_not_in_the_log_is_caught() {
 
 #[test]
 fn an_acknowledged_write_that_apply_refused_is_caught() {
-    let refused = register("b", 1);
-    let RouteCommand::Register(mut stale) = refused.clone() else { unreachable!() };
+    let RouteCommand::Register(mut stale) = register("b", 1) else { unreachable!() };
     stale.address = "elsewhere:1".into();
-    let stale = RouteCommand::Register(stale);
-    let truth = truth(&[(2, refused), (3, stale.clone())]);
-    assert_eq!(check(&truth, &[wrote(stale, 3, 0, 1)]).len(), 1);
+    for refused in [RouteCommand::Register(stale), put_if("a", 9)] {
+        let truth = truth(&[(2, register("b", 1)), (3, refused.clone())]);
+        assert_eq!(check(&truth, &[wrote(refused, 3, 0, 1)]).len(), 1);
+    }
 }
 
 #[test]

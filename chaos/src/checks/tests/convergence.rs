@@ -17,5 +17,6 @@ fn each_difference_between_replicas_is_caught() {
     assert_eq!(found(ReplicaState { leader: Some(1), ..FIRST }, None), 1);
     assert_eq!(found(ReplicaState { leader: None, ..FIRST }, None), 1);
     assert_eq!(found(FIRST, Some("no registration was acknowledged")), 1);
+    assert!(!is_uniform(&[ReplicaState { leader: None, ..FIRST }]), "all agree that nobody leads");
     assert!(!is_uniform(&[]), "there is nobody at all");
 }

@@ -4,7 +4,7 @@ use crate::faults::kind::FaultKind;
 use crate::faults::record::FaultRecord;
 use crate::history::{Operation, RoleChange};
 
-fn fault(kind: FaultKind, began: u64, ended: u64) -> FaultRecord {
+pub(super) fn fault(kind: FaultKind, began: u64, ended: u64) -> FaultRecord {
     FaultRecord { ended: Some(ms(ended)), ..FaultRecord::new(kind, Some((1, 1)), ms(began)) }
 }
 
@@ -14,11 +14,11 @@ fn writes(silent: std::ops::Range<u64>) -> Vec<Operation> {
     times.map(|at| wrote(put("k", "a"), at, at, at + 10)).collect()
 }
 
-/// Violations, and faults judged. `election` is when a second term begins.
+/// Violations, and faults judged. `election` is when term 2 begins. Term 1 is reported again, late.
 fn found(faults: &[FaultRecord], election: Option<u64>, operations: &[Operation]) -> (usize, u64) {
     let leads = |(at, term)| RoleChange { at: ms(at), node: 1, role: "leader".into(), term };
-    let role_changes: Vec<_> = [0].into_iter().chain(election).zip(1..).map(leads).collect();
-    let calm = check(faults, &role_changes, operations, 32 << 20);
+    let changes = [(0, 1), (5_500, 1)].into_iter().chain(election.map(|at| (at, 2))).map(leads);
+    let calm = check(faults, &Vec::from_iter(changes), operations, 32 << 20);
     (calm.violations.len(), calm.judged)
 }
 

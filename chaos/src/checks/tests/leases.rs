@@ -33,6 +33,7 @@ fn leases_that_last_are_fine() {
     assert_eq!(found(&history), NOTHING);
     // An expiry after the ttl; one of another epoch; one that nobody saw in time.
     assert_eq!(gone(ExpiryCause::Silent, &[registered(), seen(1_100)]), 0);
+    assert_eq!(gone(ExpiryCause::Silent, &[wrote(register("b", 2), 6, 900, 990), seen(950)]), 0);
     assert_eq!(gone(ExpiryCause::Silent, &[registered()]), 0);
 }
 
@@ -45,7 +46,10 @@ fn a_quick_clock_may_end_a_lease_by_so_much_earlier() {
 
 #[test]
 fn leases_that_end_early_are_caught() {
-    assert_eq!(early(&[registered(), listed(false, 500, 600)], None, 0).violations.len(), 1);
+    let left_later = [registered(), listed(false, 500, 600), wrote(unregister(2), 4, 700, 710)];
+    assert_eq!(early(&left_later, None, 0).violations.len(), 1);
+    let only_another = [wrote(register("c", 1), 3, 0, 10), listed(true, 500, 600)];
+    assert_eq!(early(&only_another, None, 0).violations.len(), 1);
     let renewed = [registered(), beat(800, 810), listed(false, 1_500, 1_600)];
     assert_eq!(early(&renewed, None, 0).violations.len(), 1);
     assert_eq!(gone(ExpiryCause::Silent, &[registered(), seen(900)]), 1);
@@ -80,7 +84,9 @@ fn silent_brokers_go_in_time_or_are_caught() {
         ("one that has unregistered is not silent", vec![left(), gone(4_000)], (0, 0)),
         ("its last heartbeat may be under way", vec![lost.clone(), there(4_000)], (0, 0)),
         ("that heartbeat is of a former epoch", vec![lost, back, there(4_000)], (1, 1)),
+        ("a former write is lost", vec![story::unknown(register("b", 0)), there(2_000)], (1, 1)),
         ("it stays", vec![there(2_000)], (1, 1)),
+        ("a later heartbeat is no excuse", vec![there(2_000), beat(2_100, 2_110)], (1, 1)),
         ("it stays too long after a heartbeat", vec![beat(900, 910), there(2_200)], (1, 1)),
         ("a refused heartbeat renews nothing", vec![refused, there(2_200)], (1, 1)),
         ("it is back, and nobody registered it", vec![gone(2_000), there(3_000)], (1, 1)),

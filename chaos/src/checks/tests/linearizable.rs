@@ -3,7 +3,7 @@ use std::time::Duration;
 use itertools::Itertools as _;
 use signpost_namesrv::routes::command::RouteCommand;
 
-use super::story::{self, put, read, register, saw, unknown, unregister, wrote};
+use super::story::{self, put, put_if, read, register, saw, unknown, unregister, wrote};
 use crate::checks::linearizable::search::{Found, Timed, search};
 use crate::checks::linearizable::{STEPS_MAX, check};
 use crate::history::{Operation, ReadTarget};
@@ -28,20 +28,11 @@ fn routed(began: u64, ended: u64) -> Operation {
     saw(ReadTarget::Route("t".into()), Some(body), 1, began, ended)
 }
 
-fn unregistered(seq: u64, began: u64, ended: u64) -> Operation {
-    wrote(unregister(seq), 9, began, ended)
-}
-
-fn put_if(value: &str, if_index: u64, index: u64, began: u64, ended: u64) -> Operation {
-    let RouteCommand::PutKv { namespace, key, value, .. } = put("k", value) else { unreachable!() };
-    let command = RouteCommand::PutKv { namespace, key, value, if_index: Some(if_index) };
-    wrote(command, index, began, ended)
-}
-
 #[test]
-fn good_histories_of_a_key_pass() {
+fn good_histories_of_a_key_pass_and_broken_ones_are_caught() {
     let a = || wrote(put("k", "a"), 2, 0, 10);
     let b = || wrote(put("k", "b"), 3, 20, 30);
+    let delete = RouteCommand::DeleteKv { namespace: "n".into(), key: "k".into(), if_index: None };
     let histories = [
         vec![],
         vec![read(None, 1, 0, 1), a(), read(Some(("a", 2)), 2, 11, 12)],
@@ -52,17 +43,12 @@ fn good_histories_of_a_key_pass() {
         // Unknown: never, or late.
         vec![unknown(put("k", "a")), read(None, 1, 2, 3)],
         vec![unknown(put("k", "a")), read(None, 1, 2, 3), read(Some(("a", 2)), 2, 4, 5)],
+        vec![a(), unknown(delete), read(None, 3, 11, 12)],
         // Version tokens.
-        vec![a(), put_if("b", 2, 3, 20, 30), read(Some(("b", 3)), 3, 31, 32)],
-        vec![put_if("a", 0, 2, 0, 1), put_if("b", 2, 3, 2, 3)],
+        vec![a(), wrote(put_if("b", 2), 3, 20, 30), read(Some(("b", 3)), 3, 31, 32)],
+        vec![wrote(put_if("a", 0), 2, 0, 1), wrote(put_if("b", 2), 3, 2, 3)],
     ];
     assert_each_has(0, &histories);
-}
-
-#[test]
-fn broken_histories_of_a_key_are_caught() {
-    let a = || wrote(put("k", "a"), 2, 0, 10);
-    let b = || wrote(put("k", "b"), 3, 20, 30);
     let histories = [
         // A lost write, a stale read, a value from nowhere, one that came back.
         vec![a(), read(None, 1, 11, 12)],
@@ -76,8 +62,8 @@ fn broken_histories_of_a_key_are_caught() {
         // An unknown write that was undone by nobody.
         vec![unknown(put("k", "a")), read(Some(("a", 2)), 2, 2, 3), read(None, 2, 4, 5)],
         // A conditional write that did not look.
-        vec![a(), put_if("b", 0, 3, 20, 30)],
-        vec![a(), b(), put_if("c", 2, 4, 40, 50)],
+        vec![a(), wrote(put_if("b", 0), 3, 20, 30)],
+        vec![a(), b(), wrote(put_if("c", 2), 4, 40, 50)],
         // It lies about its index: this checker does not care, and finds it all the same.
         vec![a(), read(None, 99, 11, 12)],
     ];
@@ -85,8 +71,9 @@ fn broken_histories_of_a_key_are_caught() {
 }
 
 #[test]
-fn good_histories_of_a_broker_pass() {
+fn good_histories_of_a_broker_pass_and_broken_ones_are_caught() {
     let first = || wrote(register("b", 1), 3, 0, 10);
+    let unregistered = |seq, began, ended| wrote(unregister(seq), 9, began, ended);
     let again = wrote(register("b", 2), 5, 13, 14);
     let histories = [
         vec![first(), listed(Some(1), 11, 12), routed(11, 12)],
@@ -98,11 +85,6 @@ fn good_histories_of_a_broker_pass() {
         vec![unknown(register("b", 1)), listed(None, 2, 3), listed(Some(1), 4, 5)],
     ];
     assert_each_has(0, &histories);
-}
-
-#[test]
-fn broken_histories_of_a_broker_are_caught() {
-    let first = || wrote(register("b", 1), 3, 0, 10);
     let second = || wrote(register("b", 2), 3, 20, 30);
     let histories = [
         // Claim 6: a ghost, in the list or in a route.
@@ -114,6 +96,7 @@ fn broken_histories_of_a_broker_are_caught() {
         vec![first(), second(), listed(Some(1), 31, 32)],
         vec![second(), wrote(register("b", 1), 4, 40, 50)],
         vec![first(), unregistered(2, 11, 12), wrote(register("b", 1), 4, 40, 50)],
+        vec![first(), listed(None, 11, 12), wrote(register("b", 1), 4, 40, 50)],
         vec![unknown(register("b", 1)), second(), unregistered(3, 31, 32), listed(Some(1), 33, 34)],
         // Nobody registered it yet, or ever.
         vec![listed(Some(1), 0, 1), wrote(register("b", 1), 3, 2, 3)],

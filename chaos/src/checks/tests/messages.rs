@@ -39,7 +39,7 @@ fn log(broker: &str, ids: &str) -> Vec<Record> {
 }
 
 /// The logs of the members of the broker `a`.
-fn logs(members: &[&str]) -> Logs {
+pub(super) fn logs(members: &[&str]) -> Logs {
     let members = (1..).zip(members).map(|(number, ids)| (format!("a-{number}"), log("a", ids)));
     BTreeMap::from([("a".to_owned(), members.collect())])
 }

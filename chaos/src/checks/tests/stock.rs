@@ -2,7 +2,7 @@ use std::time::Duration;
 
 use signpost_namesrv::routes::command::ExpiryCause::Closed;
 
-use super::story::{self, expired, key, ms, operation, seen};
+use super::story::{self, expired, key, local, ms, operation, seen};
 use crate::checks::stock::{RemovalBounds, early, late};
 use crate::history::{Answer, BrokerLifetime, Call, Operation, Outcome, Renewal};
 
@@ -17,20 +17,22 @@ fn listed(there: bool, index: u64, began: u64) -> Operation {
     story::listed(there.then_some(1), index, began, began + 10)
 }
 
-fn life(began: u64, ended: Option<u64>) -> BrokerLifetime {
+pub(super) fn life(began: u64, ended: Option<u64>) -> BrokerLifetime {
     let (began, ended) = (ms(began), ended.map(|ended| (ms(ended), ms(ended + 1))));
     BrokerLifetime { key: key("b"), began, ended, may_be_dialled: true, lease_ttl: ms(1_000) }
 }
 
 #[test]
 fn a_broker_must_stay_while_it_lives_and_has_a_lease() {
-    let (lives, died) = (&[life(0, None)][..], &[life(0, Some(100))][..]);
+    let other = BrokerLifetime { key: key("c"), ..life(0, None) };
+    let (lives, died) = (&[life(0, None)][..], &[life(0, Some(100)), other][..]);
     let (died_later, again) = ([life(0, Some(700))], [life(0, Some(100)), life(200, None)]);
     let (there, gone) = (|at| listed(true, 3, at), |at| listed(false, 4, at));
     for (case, history, lifetimes, found) in [
         ("it stays", vec![renewed(0), there(500)], lives, 0),
         ("it was silent", vec![renewed(0), gone(1_100)], lives, 0),
         ("it has died", vec![renewed(0), gone(500)], died, 0),
+        ("it has not registered anew", vec![renewed(0), gone(500)], &again, 0),
         ("it is taken away", vec![renewed(0), gone(500)], lives, 1),
         ("it had started again", vec![renewed(0), renewed(210), gone(500)], &again, 1),
     ] {
@@ -38,12 +40,13 @@ fn a_broker_must_stay_while_it_lives_and_has_a_lease() {
     }
     // No list lacks it, but the log has its expiry.
     let truth = expired(Closed);
+    let unsure = vec![there(1), renewed(5), local(there(400), None), seen(500), gone(2_000)];
     for (case, history, lifetimes, found) in [
-        ("perhaps before the acknowledgement", vec![there(1), renewed(5), seen(500)], lives, 0),
+        ("perhaps before the acknowledgement", unsure, lives, 0),
         ("perhaps after the ttl", vec![renewed(0), there(500), seen(1_200)], lives, 0),
         ("at any time", vec![renewed(0), seen(500)], lives, 0),
         ("perhaps after its death", vec![renewed(0), there(50), seen(500)], died, 0),
-        ("during its lease", vec![renewed(0), there(500), seen(600)], lives, 1),
+        ("during its lease", vec![there(1), renewed(5), there(500), seen(600)], lives, 1),
         ("before its death", vec![renewed(0), there(500), seen(600)], &died_later, 1),
     ] {
         assert_eq!(early(&history, lifetimes, Some(&truth)).violations.len(), found, "{case}");
@@ -56,18 +59,17 @@ fn bounds(from: u64, to: u64) -> RemovalBounds {
 }
 
 /// Violations, judged, and how long it took.
-fn found(
-    history: &[Operation],
-    lifetimes: &[BrokerLifetime],
-    bounds: &RemovalBounds,
-) -> (usize, u64, Vec<Duration>) {
+type Found = (usize, u64, Vec<Duration>);
+
+fn found(history: &[Operation], lifetimes: &[BrokerLifetime], bounds: &RemovalBounds) -> Found {
     let (late, took) = late(history, lifetimes, bounds);
     (late.violations.len(), late.judged, took)
 }
 
 #[test]
 fn dead_brokers_are_gone_in_time_or_caught() {
-    let (always, died) = (bounds(0, 9_000), [life(0, Some(100))]);
+    let other = BrokerLifetime { key: key("c"), ..life(200, None) };
+    let (always, died) = (bounds(0, 9_000), [life(0, Some(100)), other]);
     assert_eq!(found(&[listed(true, 3, 300)], &died, &always), (0, 0, vec![]), "not yet");
     let gone = [listed(true, 3, 300), listed(false, 4, 390), listed(false, 4, 800)];
     assert_eq!(found(&gone, &died, &always), (0, 1, vec![ms(299)]));
@@ -102,13 +104,15 @@ fn after_a_restart_of_all_the_lease_decides_until_the_broker_has_registered_agai
 
 #[test]
 fn only_a_hidden_broker_that_gave_up_a_connection_may_be_missed_while_it_lives() {
-    let failed = |outcome| Operation { outcome, ..renewed(100) };
-    let (unknown, not_sent) =
-        (Outcome::Unknown("no answer".into()), Outcome::Refused("not sent".into()));
-    for (may_be_dialled, outcome, violations) in
-        [(false, unknown.clone(), 0), (false, not_sent, 1), (true, unknown, 1)]
-    {
-        let history = [renewed(0), failed(outcome), listed(false, 4, 500)];
+    let lost = |at| Operation { outcome: Outcome::Unknown("no answer".into()), ..renewed(at) };
+    for (may_be_dialled, failed, violations) in [
+        (false, lost(100), 0),
+        (false, lost(600), 1),
+        (false, Operation { outcome: Outcome::Refused("not sent".into()), ..lost(100) }, 1),
+        (false, Operation { call: seen(0).call, ..lost(100) }, 1),
+        (true, lost(100), 1),
+    ] {
+        let history = [renewed(0), failed, listed(false, 4, 500)];
         let lifetimes = [BrokerLifetime { may_be_dialled, ..life(0, None) }];
         assert_eq!(early(&history, &lifetimes, None).violations.len(), violations);
     }

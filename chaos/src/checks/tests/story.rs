@@ -31,6 +31,12 @@ pub(super) fn put(key: &str, value: &str) -> RouteCommand {
     RouteCommand::PutKv { namespace, key, value, if_index: None }
 }
 
+/// A write of key `k` that depends on its version.
+pub(super) fn put_if(value: &str, index: Index) -> RouteCommand {
+    let RouteCommand::PutKv { namespace, key, value, .. } = put("k", value) else { unreachable!() };
+    RouteCommand::PutKv { namespace, key, value, if_index: Some(index) }
+}
+
 /// A registration with a ttl of 1 s.
 pub(super) fn register(name: &str, seq: u64) -> RouteCommand {
     let claim = Claim { incarnation: 1, seq };

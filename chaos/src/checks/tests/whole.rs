@@ -2,12 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use super::story::{NOTHING, journal, local, ms, put, read, register, unknown, wrote};
+use super::access::{denied, of_intruder};
+use super::story::{NOTHING, journal, listed, local, ms, put, read, register, unknown, wrote};
 use crate::checks::convergence::{Convergence, ReplicaState};
 use crate::checks::{Evidence, all};
 use crate::faults::kind::FaultKind;
 use crate::faults::record::FaultRecord;
 use crate::history::{Call, Operation, Read};
+use crate::steady::Leadership;
 
 #[test]
 fn an_outage_that_never_ends_is_reported() {
@@ -70,8 +72,26 @@ fn each_broken_run_is_caught_by_its_checker() {
 }
 
 #[test]
+fn what_each_further_checker_finds_reaches_the_verdict() {
+    let mut run = crate::run::Run { evidence: good_run(), fleet_lost: 1, ..Default::default() };
+    (run.scenario.soak, run.stored) = (true, super::messages::logs(&["x"]));
+    run.scenario.options.insert("brake-share".into(), "1.0".into());
+    let led = Leadership { node: 1, term: 1, rounds_missed: 0, from: ms(0), until: ms(99_000) };
+    run.seen.leaderships.push(led);
+    run.log_checks.push(Err("it has acknowledged a write".into()));
+    run.faults.push(super::harmless::fault(FaultKind::BalancerRestart, 0, 9_000));
+    run.evidence.lifetimes.push(super::stock::life(0, Some(100)));
+    let (denied, late) = (denied(put("k", "x")), listed(Some(1), 6, 90_000, 90_010));
+    run.evidence.operations.extend([of_intruder(denied.clone()), denied, late]);
+    let found = crate::judge::judge(&run).violations.into_iter().map(|one| one.check);
+    assert_eq!(Vec::from_iter(found).join(" "), "access late logs dead_brokers calm sends leases");
+}
+
+#[test]
 fn checks_that_need_a_replay_judge_nothing_when_the_replicas_disagree() {
     let mut run = good_run();
+    let judged = all(&run, 3).judged;
+    assert_eq!(["answers", "order", "leases", "live_brokers"].map(|of| judged[of]), [7, 4, 1, 0]);
     run.journals.insert(3, journal(&[(2, put("k", "x"))]));
     let judged = all(&run, 3).judged;
     for check in ["answers", "outcomes", "durability"] {
