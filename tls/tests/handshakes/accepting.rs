@@ -67,10 +67,11 @@ async fn half_a_handshake_is_not_waited_for() {
     let (mut near, far) = connection();
     near.write_all(&[0x16, 0x03, 0x01, 0x00, 0xFF, 0x01]).await.expect("written");
     let begun = Instant::now();
-    let accepted = AcceptedStream::new(far, Some(authority.keys(&["server.example"])));
-    let error = answer(accepted).await.expect_err("half a handshake");
+    let mut accepted = AcceptedStream::new(far, Some(authority.keys(&["server.example"])));
+    let error = answer(&mut accepted).await.expect_err("half a handshake");
     assert_eq!(error.kind(), ErrorKind::TimedOut, "{error}");
     assert_eq!(begun.elapsed(), Duration::from_secs(10));
+    assert_eq!(answer(accepted).await.expect_err("it has ended").kind(), ErrorKind::NotConnected);
 }
 
 #[tokio::test]

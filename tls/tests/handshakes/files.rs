@@ -17,6 +17,8 @@ fn errors_name_the_file_and_what_is_wrong_with_it() {
     let dir = authority.dir.path();
     fs::write(dir.join("empty"), "").expect("written");
     fs::write(dir.join("large"), vec![b'\n'; 2 << 20]).expect("written");
+    let damaged = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n";
+    fs::write(dir.join("damaged"), damaged).expect("written");
     let files = authority.files();
     let named = |name: &str| Some(dir.join(name));
     let with_key = |key| TlsFiles { key, ..files.clone() };
@@ -31,6 +33,7 @@ fn errors_name_the_file_and_what_is_wrong_with_it() {
         (with_key(other.files().key), "tls.key", "not the key of the certificate in"),
         (with_certificate(named("empty")), "empty", "no certificate"),
         (with_certificate(named("tls.key")), "tls.key", "no certificate"),
+        (with_authority(named("damaged")), "damaged", "not usable"),
         (with_authority(named("empty")), "empty", "no certificate"),
         (with_authority(named("tls.key")), "tls.key", "no certificate"),
     ] {
@@ -112,10 +115,10 @@ fn foreign_authority() -> (String, String) {
 
 #[test]
 fn the_end_of_the_first_certificate_is_known() {
-    let authority = TestAuthority::new();
-    let ends = authority.keys(&["server.example"]).ends().expect("there are two");
-    let left = ends.duration_since(SystemTime::now()).expect("it is in the future");
-    assert!(left <= DAY && left > DAY / 2, "{left:?}");
+    let (authority, now) = (TestAuthority::new(), SystemTime::now());
+    let ends = authority.keys_for(&["a"], now..now + 3 * DAY).ends().expect("there are two");
+    let left = ends.duration_since(now).expect("it is in the future");
+    assert!(left <= DAY && left > DAY / 2, "the authority ends first, not in {left:?}");
     assert_eq!(TlsKeys::load(TlsFiles::default()).expect("nothing to read").ends(), None);
 }
 
