@@ -47,7 +47,7 @@ fn a_broker_must_stay_while_it_lives_and_has_a_lease() {
         ("at any time", vec![renewed(0), seen(500)], lives, 0),
         ("perhaps after its death", vec![renewed(0), there(50), seen(500)], died, 0),
         ("during its lease", vec![there(1), renewed(5), there(500), seen(600)], lives, 1),
-        ("before its death", vec![renewed(0), there(500), seen(600)], &died_later, 1),
+        ("before its death", vec![renewed(0), there(500), seen(600), gone(900)], &died_later, 1),
     ] {
         assert_eq!(early(&history, lifetimes, Some(&truth)).violations.len(), found, "{case}");
     }
