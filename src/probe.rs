@@ -122,6 +122,15 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn no_token_goes_to_another_host_in_plain_text() {
+        let cluster = signpost_testkit::name_cluster::FakeCluster::new(1);
+        let token = Some("token".to_owned().into());
+        let prober = Prober { token, ..Prober::anonymous(Arc::new(cluster.clone())) };
+        prober.get("r0:1", "/readyz", signpost_testkit::wait::PATIENCE).await.expect("an answer");
+        assert_eq!(cluster.state().log[0].token, None);
+    }
+
+    #[tokio::test]
     async fn rocketmqs_port_is_told_from_one_where_nobody_answers() {
         let (_mute, silent) = signpost_testkit::listen().await;
         let rocketmq = rocketmq().await;

@@ -122,6 +122,7 @@ pub(crate) mod tests {
             assert_eq!(decode(&bytes).as_deref(), Ok(text), "{:?}", &bytes[..4]);
         }
         assert_eq!(decode(b""), Ok(String::new()));
+        assert!(read_from(&b"ab"[..], 2).is_ok() && read_from(&b"abc"[..], 2).is_err());
     }
 
     #[test]

@@ -184,7 +184,7 @@ mod tests {
 
     #[test]
     fn listeners_overlap_on_the_same_port_of_a_common_address() {
-        assert!(overlap("0.0.0.0:1", "10.0.0.1:1"));
+        assert!(overlap("0.0.0.0:1", "10.0.0.1:1") && overlap("10.0.0.1:1", "0.0.0.0:1"));
         assert!(overlap("h:1", "h:1"));
         assert!(!overlap("h:1", "h:2") && !overlap("h:1", "i:1") && !overlap("h:0", "h:0"));
     }

@@ -274,11 +274,21 @@ mod tests {
     }
 
     #[test]
+    fn kept_data_is_served_by_the_kind_of_brokers_that_made_it() {
+        let [singles, pairs] = [("broker-a", true), ("broker-a-1", false)].map(|(kept, asked)| {
+            let dir = tempfile::tempdir().expect("a directory");
+            std::fs::create_dir(dir.path().join(kept)).expect("created");
+            crate::dev::brokers(asked, dir.path())
+        });
+        assert!(singles.is_err_and(|it| it.code == 64 && it.message.contains("--replicated out")));
+        assert_eq!(pairs, Ok(&PAIRS[..]));
+    }
+
+    #[test]
     fn a_port_in_use_is_named_before_anything_starts() {
         let holder = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
         let port = holder.local_addr().expect("bound").port();
-        let Some(port_offset) = port.checked_sub(BROKER_PORTS[0]) else { return };
-        if port_offset <= PORT_OFFSET_MAX {
+        if let Some(port_offset @ ..=PORT_OFFSET_MAX) = port.checked_sub(BROKER_PORTS[0]) {
             let said = plan(port_offset).check_ports().expect_err("in use");
             assert!(said.contains(&port.to_string()) && said.contains("broker-a"), "{said}");
             assert!(said.contains("--port-offset"), "{said}");

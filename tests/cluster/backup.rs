@@ -36,7 +36,7 @@ pub(crate) async fn save(cluster: &Cluster, id: u64, file: &Path) -> Value {
 }
 
 /// `signpost backup … -- <the options of this replica>`.
-async fn on_replica(cluster: &Cluster, id: u64, words: &str) -> Ended {
+pub(crate) async fn on_replica(cluster: &Cluster, id: u64, words: &str) -> Ended {
     let line = format!("backup {words} --");
     let words = line.split_whitespace().map(str::to_owned);
     program::run(words.chain(cluster.options_of(id)), &[]).await

@@ -120,7 +120,7 @@ async fn clients_may_move_when_nothing_is_missing_and_back_when_nothing_is_missi
     let ended = cluster.migrate(&format!("check --from {stock}")).await;
     let left_out = format!("The replica {} was not compared", cluster.remoting(down));
     let advice = format!("NAMESRV_ADDR='{}'", cluster.namesrv_addr());
-    ended.exits(0, &["the stock name servers disagree", &left_out, &advice]);
+    ended.exits(0, &["the stock name servers disagree", &left_out, "may be moved to", &advice]);
 
     // What harms nobody on the way in is in the way of those who return to the second.
     let (code, report) = migrate(&cluster, &format!("check --to {stock}")).await;
@@ -180,8 +180,7 @@ async fn both_sides_may_speak_tls_alone_and_ours_may_refuse_strangers() {
     let (code, report) = migrate(&cluster, &check).await;
     assert!(code == 1 && report["next"].to_string().contains("--signing-key-file"), "{report}");
     let signed = format!("{check} --signing-key-file {}", key.display());
-    let (code, report) = migrate(&cluster, &signed).await;
-    assert_eq!(code, 0, "{report}");
+    cluster.migrate(&signed).await.ok();
 }
 
 /// Its own answer to a request, given how many routes it was asked for before.
@@ -221,6 +220,10 @@ async fn only_lasting_differences_count_and_an_unfinished_comparison_fails() {
     register(&cluster.client_with(patient()), "a", &topics, (1, 1)).await.unwrap();
 
     let passing = check(&cluster, |asked, before| {
+        if asked.code == request::GET_KVLIST_BY_NAMESPACE {
+            let other_key = format!(r#"{{"table":{{"{before}":"only at this look"}}}}"#);
+            return Some(RemotingCommand::response(response::SUCCESS).with_body(other_key));
+        }
         (asked.ext.contains("topic") && before < 100).then(other_route)
     });
     let lasting =

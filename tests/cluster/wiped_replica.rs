@@ -8,6 +8,7 @@ use itertools::Itertools as _;
 use signpost_client::types::ClusterStatus;
 use signpost_testkit::wait::{throughout, until, until_seen, until_true};
 
+use crate::backup::on_replica;
 use crate::support::brokers::register;
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::program::signpost;
@@ -113,4 +114,6 @@ async fn a_lost_replica_is_replaced_and_a_removed_one_says_so() {
         }
     }
     client.put_kv("ns", "key", "value", None).await.expect("the two others go on");
+    cluster.kill(removed);
+    on_replica(&cluster, removed, "force-new-cluster").await.exits(1, &["replica was removed"]);
 }

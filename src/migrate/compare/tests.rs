@@ -71,14 +71,14 @@ fn a_route_has_one_difference_and_it_is_the_worst() {
 #[test]
 fn a_difference_says_who_has_what_and_is_short() {
     let long = format!("k={}", "é".repeat(10_000));
-    let differences = compare(Kind::Kv, Side::Stock, &answers("N", [&long, "", "k=1", "k=1"]));
+    let differences = compare(Kind::Kv, Side::Stock, &answers("N", [&long, "", "", ""]));
     let seen = differences[0].seen.iter();
     let seen: Vec<_> = seen.map(|seen| (seen.servers.join(" "), seen.value.clone())).collect();
     let shown = format!("{}… (20000 bytes)", "é".repeat(300));
     let expected = [
         ("old2:9876".to_owned(), None),
         ("old1:9876".to_owned(), Some(shown)),
-        ("ns1:9876 ns2:9876".to_owned(), Some("1".to_owned())),
+        ("ns1:9876 ns2:9876".to_owned(), None),
     ];
     assert_eq!(seen, expected);
 }

@@ -71,9 +71,7 @@ async fn nothing_is_changed_unless_everything_is_ready() {
     cluster.put("key", "v").await;
     cluster.converged().await;
     let force = format!("force-new-cluster --confirm {}", uuid(&cluster, 1).await);
-    let refused = async |words: &str, why: &str| {
-        on_replica(&cluster, 1, words).await.exits(1, &[why]);
-    };
+    let refused = async |words: &str, why| on_replica(&cluster, 1, words).await.exits(1, &[why]);
     let file = cluster.path("backup");
     super::save(&cluster, 1, &file).await;
     refused(&force, "its replica is running").await;
@@ -95,4 +93,7 @@ async fn nothing_is_changed_unless_everything_is_ready() {
     refused("force-new-cluster --confirm 00000000-0000-0000-0000-000000000007", "add --confirm")
         .await;
     assert!(files_in(&cluster.data_dir(1)) == data);
+    fs::rename(cluster.data_dir(1), &aside).expect("moved");
+    fs::rename(cluster.data_dir(2), cluster.data_dir(1)).expect("moved");
+    refused(&force, "it belongs to replica 2").await;
 }

@@ -1,6 +1,7 @@
 //! An operator's mistakes lose nothing, and the answers name them.
 
 use std::fs;
+use std::os::unix::fs::{MetadataExt as _, chown};
 
 use signpost_client::ReadMode;
 use signpost_testkit::wait::until;
@@ -35,8 +36,13 @@ async fn the_last_good_backup_outlives_a_scheduled_job_and_is_restored_by_a_past
     cluster.kill(1);
     fs::remove_dir_all(cluster.path("lost-1")).expect("removed");
     lose_disk(&cluster, 1);
+    // Root restores for the user who owns the empty directory. Only root can set that up.
+    let data = cluster.data_dir(1);
+    fs::create_dir(&data).and_then(|()| chown(&data, Some(4242), None)).ok();
     let words = ["backup", "restore", &kept, "--", "/usr/bin/signpost", "namesrv"];
     program::run(words.map(str::to_owned).into_iter().chain(cluster.options_of(1)), &[]).await.ok();
+    let owner = |name| fs::metadata(data.join(name)).expect("it exists").uid();
+    assert_eq!(owner("raft/db"), owner("."));
     cluster.start_all().await;
     assert_eq!(super::values(&cluster).await["key"], "value");
 }
@@ -64,6 +70,7 @@ async fn files_that_are_mixed_up_are_named_and_stay_as_they_are() {
         ("backup import $FILES/backup", "it is a backup"),
         ("backup import $FILES/kv", "`signpost migrate kv` takes it"),
         ("migrate kv $FILES/export", "it is an export"),
+        ("backup save $FILES --from-dir $DATA --overwrite", "no ordinary file"),
         ("backup save $FILES/no/backup --from-dir $DATA", "its directory does not exist"),
         ("backup save $DATA/raft/backup --from-dir $DATA", "among the files that it is read from"),
         ("backup save $FILES/new --from-dir $DATA/raft", "that holds it as `raft`"),
@@ -77,11 +84,15 @@ async fn files_that_are_mixed_up_are_named_and_stay_as_they_are() {
 
 #[tokio::test]
 async fn an_import_takes_queues_or_the_write_permission_only_by_force() {
-    let (cluster, _broker) = Cluster::with_broker(Settings::single()).await;
-    let create = format!("topic create orders --read-queues 8 --write-queues 8 {PATIENT}");
-    cluster.signpost(&create).await.ok();
+    let (mut cluster, _broker) = Cluster::with_broker(Settings::single()).await;
+    let _other = cluster.registered_broker("broker-b").await;
+    for on in ["a --read-queues 8 --write-queues 8", "b --read-queues 2 --write-queues 2"] {
+        let create = format!("topic create orders --brokers broker-{on} {PATIENT}");
+        cluster.signpost(&create).await.ok();
+    }
     let (file, client) = (cluster.path("old.json"), cluster.client());
-    let queues = r#"{"broker-a":{"readQueueNums":4,"writeQueueNums":4,"perm":0}}"#;
+    let queues = r#"{"broker-a":{"readQueueNums":4,"writeQueueNums":4,"perm":0},
+        "broker-b":{"readQueueNums":2,"writeQueueNums":3}}"#;
     let half = r#"{"broker-a":{"readQueueNums":8}}"#;
     let old = format!(
         r#"{{"format":1,"kv":{{"test":{{"k":"v"}}}},"topics":{{"orders":{queues},"new":{half}}}}}"#
@@ -90,12 +101,9 @@ async fn an_import_takes_queues_or_the_write_permission_only_by_force() {
 
     let import = format!("backup import {} {PATIENT}", file.display());
     let refused = cluster.signpost(&import).await;
-    refused.says(&[
-        r#""orders" on "broker-a": 4 instead of 8"#,
-        "no longer writable",
-        "no longer readable",
-        "--force",
-    ]);
+    refused.says(&[r#""orders" on "broker-a": 4 instead of 8"#, "no longer writable", "--force"]);
+    refused
+        .says(&[r#""orders" on "broker-b": 2 queues to read, and 3 to write"#, "longer readable"]);
     refused.says(&[r#""new" on "broker-a": 8 queues to read, and 16 to write"#]);
     assert_eq!((refused.code, super::values(&cluster).await.len()), (1, 0));
     cluster.signpost(&format!("{import} --force")).await.ok();

@@ -36,8 +36,7 @@ async fn with_one_replica_down_then_with_two_and_then_from_a_directory() {
     let from_dir =
         format!("backup save {} --from-dir {}", file("dir"), cluster.data_dir(2).display());
     signpost(&from_dir, &[]).await.says(&["is running"]);
-    let after = files_in(&dir);
-    assert!(after == before, "what has failed leaves nothing, and harms no earlier backup");
+    assert!(files_in(&dir) == before, "a failure leaves nothing, and harms no earlier backup");
     let alone = save_as("alone", &local).await.json();
     assert_eq!((&alone["source"], &alone["digest"]), (&"local".into(), &whole["digest"]));
 

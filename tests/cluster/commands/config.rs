@@ -32,6 +32,7 @@ async fn the_samples_are_accepted_and_shown() {
         let json = run(words, &[]).await.json();
         let verdict = &json["services"][0];
         assert_eq!((&verdict["service"], &verdict["ok"]), (&service.into(), &true.into()));
+        assert_eq!(verdict["warnings"], serde_json::json!([]));
         let left_open = verdict["leftOpen"].as_array().expect("a list");
         assert!(open.iter().all(|option| left_open.contains(&(*option).into())), "{verdict}");
         let options = verdict["options"].as_array().expect("a list");
@@ -78,7 +79,7 @@ async fn everything_that_is_wrong_is_told_at_once_and_nothing_is_made() {
     let never = words.clone().chain(elsewhere).chain(["--heartbeat-interval=0ms"]);
     run(never, &[]).await.exits(64, &["heartbeat-interval: expected"]);
     let checked = run(words.clone().chain(elsewhere).chain(["--peers=1=[::1]:1"]), &[]).await;
-    checked.exits(0, &["takes no IPv6 connections"]);
+    checked.exits(0, &["takes no IPv6 connections", "call replica 1 at port 1,"]);
     run(words.chain(elsewhere), &[]).await.exits(0, &["namesrv would start", "command line"]);
 }
 
@@ -88,6 +89,7 @@ async fn what_is_left_open_hides_no_mistake_and_makes_none() {
     let broker = "[broker]\nnamesrv = \"127.0.0.1:8876\"\n";
     for (text, said) in [
         ("[namesrv]\ncluster-id = \"c\"\nheartbeat-interval = \"200ms\"\n", "heartbeat"),
+        ("[namesrv]\ncluster-id = \"c\"\npeers = \"1=127.0.0.1:1,2=0.0.0.0:1\"\n", "advertise"),
         (&format!("{broker}retention = \"1h\"\n"), "retention"),
         (&format!("{broker}advertise = \"[::0]:10911\"\n"), "advertise: "),
         (
@@ -123,15 +125,13 @@ async fn variables_count_when_they_are_filled_in_and_are_named_when_they_are_wro
     let wrong = [("SIGNPOST_LEASE_TTL", "soon"), ("SIGNPOST_LOG", "inof")];
     let said = ["variable SIGNPOST_LEASE_TTL: ", "'soon'", "variable SIGNPOST_LOG: ", "info"];
     run(check, &wrong).await.exits(64, &said);
-    let slip = [("SIGNPOST_LEASE_TLL", "5s")];
     let (_ports, [peer, http, remoting]) = addresses();
     let line = format!(
         "namesrv --node-id 1 --cluster-id c --data-dir /dev/null/d --peers 1={peer} \
          --peer-addr {peer} --http-addr {http} --remoting-addr {remoting}"
     );
-    let ended = run(line.split(' '), &slip).await;
-    assert_eq!(ended.code, 1, "no directory can be there");
-    ended.says(&["SIGNPOST_LEASE_TLL sets no option; is it SIGNPOST_LEASE_TTL?"]);
+    let said = ["SIGNPOST_LEASE_TLL sets no option; is it SIGNPOST_LEASE_TTL?"];
+    run(line.split(' '), &[("SIGNPOST_LEASE_TLL", "5s")]).await.exits(1, &said);
 }
 
 #[tokio::test]

@@ -153,15 +153,6 @@ async fn a_master_that_is_killed_as_told_is_replaced_and_no_message_is_lost() {
 }
 
 #[tokio::test]
-async fn data_of_single_brokers_is_not_served_by_groups() {
-    let dir = tempfile::tempdir().expect("a directory of the test's own");
-    std::fs::create_dir(dir.path().join("broker-a")).expect("created");
-    let command = format!("dev --replicated --data-dir {}", dir.path().display());
-    let refused = signpost(&command, &[]).await;
-    assert!(refused.code == 64 && refused.stderr.contains("leave --replicated out"), "{refused:?}");
-}
-
-#[tokio::test]
 async fn a_secure_cluster_is_changed_by_its_operator_alone() {
     let mut site = Site::new().await;
     let data = site.dir.path().join("kept");

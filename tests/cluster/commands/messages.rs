@@ -82,9 +82,7 @@ async fn without_a_quorum_messages_are_shown_and_other_answers_say_how_to_read_a
     assert!(rest.ends_with("  hello\n"), "{shown:?}");
 
     let (leader, followers) = cluster.roles().await;
-    for follower in followers {
-        cluster.kill(follower);
-    }
+    followers.into_iter().for_each(|follower| cluster.kill(follower));
     let lonely = cluster.signpost("consume orders").await;
     assert_eq!((lonely.code, &lonely.stdout), (0, &shown.stdout), "{lonely:?}");
     assert!(lonely.stderr.contains("no quorum"), "{lonely:?}");

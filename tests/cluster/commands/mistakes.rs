@@ -37,6 +37,7 @@ async fn what_people_type_works_or_is_answered_with_what_is_right() {
     }
     let deleted = signpost("topic delete order", &variables).await;
     deleted.exits(0, &["there was no topic order,", "did you mean orders?", "broker that is away"]);
+    signpost("topic create orders --brokers ,", &variables).await.exits(64, &["at least one name"]);
     let removed =
         timeout(Duration::from_secs(30), cluster.as_admin(1, "cluster remove 9 --timeout 1m"));
     removed.await.expect("not repeated").exits(1, &["replica 9 is no member"]);
@@ -69,8 +70,7 @@ async fn a_tag_that_no_consumer_can_ask_for_is_told() {
     for tag in ["A || B", "*"] {
         let line = ["produce", "orders", "--count", "1", "--tag", tag, "--namesrv", &namesrv];
         let ended = run(line, &[("SIGNPOST_SEND_TIMEOUT", "100ms")]).await;
-        assert_eq!(ended.code, 1, "nobody is there to send to: {ended:?}");
-        ended.says(&["consumers", "--tag"]);
+        ended.exits(1, &["consumers", "--tag", "0 sent, 1 failed"]);
     }
 }
 

@@ -32,6 +32,9 @@ async fn a_group_goes_on_where_it_has_stopped_and_its_lag_is_listed() {
     // Nobody reads the output, so nothing is consumed.
     let mut unread = cluster.spawn_unread("consume orders --group billing --timeout 30s");
     assert!(unread.wait().await.expect("it runs").success());
+    let script = format!("exec $0 consume orders --group billing {target} >/dev/full");
+    let full = Command::new("sh").args(["-c", &script, env!("CARGO_BIN_EXE_signpost")]).output();
+    assert_eq!(full.expect("a shell").status.code(), Some(1), "output that is lost is a failure");
 
     run("consumers").await.says(&["billing  0        2    orders\n"]);
     run("consumers billing").await.says(&["MEMBER", "broker-a  0      1         3    2\n"]);

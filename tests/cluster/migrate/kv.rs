@@ -72,6 +72,9 @@ async fn the_way_back_leads_to_all_name_servers_or_to_a_new_file() {
     let nobody = cluster.port();
     let ended = cluster.signpost(&format!("migrate {back},{nobody}")).await;
     ended.says(&["cannot connect", "nothing was written"]);
+    let nothing = || RemotingCommand::response(response::QUERY_NOT_FOUND);
+    let (refusing, _port) = answer_with(move |_, _| Reply::Now(nothing())).await;
+    cluster.migrate(&format!("kv-back --to {refusing}")).await.exits(1, &["asked for a write"]);
     two.client.put_kv(ORDER, "orders", "a:8", None).await.unwrap();
     assert_eq!(migrate(&cluster, &back).await.0, 1);
     assert_eq!(values(&one.client, ORDER).await, json!({}));
