@@ -3,6 +3,7 @@
 mod accepting;
 mod connecting;
 mod files;
+mod possession;
 
 use std::io;
 
