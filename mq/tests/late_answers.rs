@@ -1,4 +1,4 @@
-//! Name servers and brokers that answer late, wrongly, or never.
+//! Clients of scripted name servers and brokers. Most of those answer late, wrongly, or never.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -403,4 +403,27 @@ async fn an_ordered_consumer_reads_a_topic_that_was_created_again_from_its_start
     let _consumer = builder.start().await.unwrap();
     let asks_for_the_start = async { while codes.recv().await != Some(request::GET_MIN_OFFSET) {} };
     timeout(PATIENCE, asks_for_the_start).await.unwrap();
+}
+
+#[tokio::test]
+async fn producers_and_consumers_sign_their_requests_to_brokers() {
+    let key = Arc::new(signpost_mq::SigningKey::new("access", "secret"));
+    let (tell, mut requests) = tokio::sync::mpsc::unbounded_channel();
+    let (address, _port) = answer_with(move |_, asked| {
+        tell.send(asked).map_or(Reply::Nothing, |()| Reply::Now(success(0)))
+    })
+    .await;
+    let names = FakeCluster::new(1);
+    names.put_route("t", &[("a", &address)]);
+    let names = names.client(Default::default()).with_timeout(PATIENCE);
+    let mq = Client::of_cluster(names, Default::default(), Some(key.clone()));
+    let _consumer = mq.consumer("g").subscribe("t", "*").client_id("c").start().await.unwrap();
+    let producer = mq.producer().unwrap();
+    producer.send_oneway(&signpost_mq::Message::new("t", "body")).await.unwrap();
+    let mut awaited = vec![request::HEART_BEAT, request::SEND_MESSAGE_V2];
+    while !awaited.is_empty() {
+        let asked = timeout(PATIENCE, requests.recv()).await.unwrap().unwrap();
+        assert!(key.has_signed(&asked), "{asked:?}");
+        awaited.retain(|code| *code != asked.code);
+    }
 }

@@ -28,6 +28,12 @@ async fn a_file_with_an_order_key_keeps_its_order_however_it_is_sent() {
         let shown = cluster.signpost(&format!("consume {topic} -o json")).await.ok();
         assert!(bodies(&shown) == lines, "{how}: not in the order of the file");
     }
+    // Without an order key these take another path.
+    for topic in ["async", "oneway"] {
+        cluster.produce_once(&format!("{topic} --count 1 --{topic}")).await;
+        let show = async || cluster.signpost(&format!("consume {topic} -o json")).await.result();
+        until_seen(topic, show, |shown| bodies(shown).len() == 3001).await;
+    }
     // It ends with its last batch, and not when the next one would be due.
     cluster.produce_once("batch --batch 600 --count 600 --rate 1").await;
 

@@ -72,6 +72,10 @@ async fn a_master_with_an_old_copy_of_its_log_or_directory_does_not_serve() {
     led_by(&cluster, master.address, 1).await;
     master.stop().await;
     copy_directory(&data, &cluster.path("whole"));
+    std::fs::remove_file(data.join("consumerOffset.json")).unwrap();
+    master.start("");
+    assert_eq!(master.process().ended().await.code(), Some(3), "a table is missing");
+    copy_directory(&cluster.path("whole"), &data);
     for (part, words) in [("commitlog", "newest message is missing"), ("", "all of its former log")]
     {
         copy_directory(&old.join(part), &data.join(part));
