@@ -188,6 +188,8 @@ fn of_queues(
             "on {broker} producers write {write_queues} queues, but consumers read only {read_queues}"
         );
         add("unread-queues", detail, None);
+    } else if read_queues == 0 {
+        add("unread-queues", format!("on {broker} it has no queues to read"), None);
     }
     findings
 }

@@ -128,6 +128,9 @@ fn each_cause_is_named_with_its_change_also_after_a_snapshot() {
     check(&["no-write-queues a -"], false, |of| {
         of.put("a", QueueConfig { write_queues: 0, ..queues() })
     });
+    check(&["no-write-queues a -", "unread-queues a -"], false, |of| {
+        of.put("a", QueueConfig { read_queues: 0, write_queues: 0, ..queues() })
+    });
     check(&["order-config a -"], true, |of| of.ask(put_kv("ORDER_TOPIC_CONFIG", "T", "b:1;a:17")));
     check(&[], true, |scene| scene.ask(put_kv("ORDER_TOPIC_CONFIG", "T", "a:1;aa:99")));
     check(&["unread-queues a -"], true, |scene| {
