@@ -130,7 +130,7 @@ impl ProducerConfig {
             return wrong("group", "expected letters, digits, and any of % | - _");
         }
         if self.send_timeout.is_zero() || self.attempt_timeout.is_zero() {
-            return wrong("send_timeout, attempt_timeout", "expected more than nothing");
+            return wrong("send_timeout, attempt_timeout", "expected a time above 0");
         }
         if self.default_topic.is_empty() || !has_legal_characters(&self.default_topic) {
             return wrong("default_topic", "expected the name of a topic, such as TBW102");
@@ -146,7 +146,7 @@ impl ProducerConfig {
             return wrong("max_in_flight_bytes", "expected at least 1, and less than 4 GiB");
         }
         if self.heartbeat_interval.is_zero() {
-            return wrong("heartbeat_interval", "expected more than nothing");
+            return wrong("heartbeat_interval", "expected a time above 0");
         }
         if self.compression.is_some_and(|compression| compression.level > MAX_LEVEL) {
             return wrong("compression", "expected a level from 0 to 9");

@@ -67,7 +67,18 @@ pub(super) fn together(messages: &[Message], compressed_from: usize) -> Vec<&[Me
 
 #[cfg(test)]
 mod tests {
+    use signpost_remoting::connection::{Cause::TimedOut, InvokeError};
+
     use super::*;
+
+    #[test]
+    fn a_message_that_may_be_stored_is_not_sent_again() {
+        let (config, broker) = (ProducerConfig::default(), || "a".to_owned());
+        let cause = Cause::Transport { broker: broker(), error: InvokeError::NotSent(TimedOut) };
+        assert!(is_transient(&SendError::Failed { cause, attempts: Vec::new() }, &config));
+        let cause = Cause::Transport { broker: broker(), error: InvokeError::Unknown(TimedOut) };
+        assert!(!is_transient(&SendError::Unknown { cause, attempts: Vec::new() }, &config));
+    }
 
     #[test]
     fn what_goes_together_is_small_and_in_order() {

@@ -209,6 +209,7 @@ mod tests {
             ("--peers 2=a:1,2=b:1", "peers"),
             ("--peers 2=a:1 --heartbeat-interval 200ms", "heartbeat"),
             ("--peers 2=a:1 --brake-share 1.5", "brake-share"),
+            ("--peers 2=a:1 --log-bytes-max 1023KiB", "log-bytes-max"),
             ("--join", "http-advertise"),
             ("--peers 2=0.0.0.0:1", "http-advertise"),
         ] {

@@ -142,3 +142,36 @@ impl Mastership {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::store::Store;
+    use crate::store::tests::{OPTIONS, send};
+
+    #[tokio::test]
+    async fn neither_the_set_nor_the_master_of_another_epoch_confirms_messages() {
+        let directory = tempfile::tempdir().unwrap();
+        let (store, _) = Store::open(directory.path(), OPTIONS).unwrap();
+        let roles = |master_epoch, in_sync_epoch, members: &[u64]| {
+            let in_sync = members.iter().copied().collect();
+            GroupRoles { master_epoch, in_sync_epoch, in_sync, ..GroupRoles::default() }
+        };
+        let rules = Rules { is_sync: true, min: 1, lag_max: Duration::from_secs(3) };
+        let begin = async |roles: GroupRoles| {
+            let log = store.begin_epoch(roles.master_epoch).await.unwrap();
+            Mastership::new(1, &roles, rules, log.epochs, store.reader())
+        };
+        let former = begin(roles(1, 1, &[1])).await;
+        let master = begin(roles(2, 2, &[1, 2])).await;
+        send(&store, [0]).await;
+        let is_confirmed = || master.reader.confirmed_end() == master.reader.written();
+
+        former.change(|_, _, _| ());
+        assert!(!is_confirmed(), "the former master waits for nobody");
+        master.learn(&roles(3, 4, &[1]));
+        assert!(!is_confirmed(), "that is the set of a later master epoch");
+        master.learn(&roles(2, 3, &[1]));
+        assert!(is_confirmed());
+    }
+}

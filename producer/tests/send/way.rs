@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use signpost_producer::{Cause, Message, Producer, ProducerConfig, SendError, SendStatus};
+use signpost_producer::{
+    Cause, Compression, Message, Producer, ProducerConfig, SendError, SendStatus,
+};
 use signpost_remoting::message::properties;
 use signpost_testkit::name_cluster::FakeCluster;
 use signpost_testkit::wait::{PATIENCE, until_true};
@@ -164,9 +166,21 @@ async fn refuses_what_cannot_work() {
     for group in ["", "a b", "DEFAULT_PRODUCER", &"x".repeat(121)] {
         assert_eq!(started(ProducerConfig { group: group.into(), ..base() }), Err("group"));
     }
-    assert_eq!(started(ProducerConfig { max_in_flight: 0, ..base() }), Err("max_in_flight"));
-    let unnamed = ProducerConfig { default_topic: String::new(), ..base() };
-    assert_eq!(started(unnamed), Err("default_topic"));
+    let (zero, timeouts) = (Duration::ZERO, "send_timeout, attempt_timeout");
+    let compression = base().compression.map(|how| Compression { level: 10, ..how });
+    for (field, config) in [
+        ("max_in_flight", ProducerConfig { max_in_flight: 0, ..base() }),
+        ("max_in_flight_bytes", ProducerConfig { max_in_flight_bytes: 0, ..base() }),
+        ("default_topic", ProducerConfig { default_topic: String::new(), ..base() }),
+        ("default_topic", ProducerConfig { default_topic: "a b".into(), ..base() }),
+        ("default_topic_queue_nums", ProducerConfig { default_topic_queue_nums: 0, ..base() }),
+        (timeouts, ProducerConfig { send_timeout: zero, ..base() }),
+        (timeouts, ProducerConfig { attempt_timeout: zero, ..base() }),
+        ("heartbeat_interval", ProducerConfig { heartbeat_interval: zero, ..base() }),
+        ("compression", ProducerConfig { compression, ..base() }),
+    ] {
+        assert_eq!(started(config), Err(field));
+    }
     let producer = Producer::start(&client, base()).unwrap();
     let error = producer.send(&Message::new("bad topic", "x")).await.unwrap_err();
     assert!(matches!(error.cause(), Cause::Invalid(_)) && error.is_definite());

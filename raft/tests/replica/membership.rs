@@ -47,16 +47,27 @@ async fn no_change_is_made_that_needs_a_replica_that_is_down() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_transfer_and_no_removal_relies_on_a_voter_that_is_far_behind() {
+async fn no_transfer_removal_or_promotion_relies_on_a_replica_that_is_far_behind() {
     let (cluster, mut nodes) = Cluster::patient([1, 2, 3]).simulated().await;
     let (lead, behind) = (take_leader(&mut nodes).await, nodes[0].id());
+    let learner_disk = SimulatedDisk::new(4);
+    let (learner, address) = cluster.start_joining(4, learner_disk.clone()).await;
+    lead.replica.add_learner(4, address, soon()).await.expect("add 4");
+    learner.until("4 has data", is_member_4).await;
+    learner_disk.set_sync_latency(Some(STUCK));
     cluster.disks[&behind].set_sync_latency(Some(STUCK));
     for _ in 0..3 {
         let writes = (0..400).map(|_| lead.propose("word"));
         try_join_all(writes).await.expect("two are a quorum");
     }
-    let refused = lead.replica.transfer(behind, Instant::now() + Duration::from_secs(1)).await;
-    assert!(matches!(refused, Err(MemberError::Refused(_))), "{refused:?}");
+    let in_a_second = || Instant::now() + Duration::from_secs(1);
+    assert_refused(
+        lead.replica.transfer(behind, in_a_second()).await,
+        &format!("replica {behind} "),
+    );
+    // The quorum would be missing too, but that refusal begins with other words.
+    let refused = lead.replica.promote(4, in_a_second()).await.expect_err("4 lags").to_string();
+    assert!(refused.starts_with("replica 4 "), "{refused}");
     assert_refused(lead.replica.remove(nodes[1].id(), soon()).await, "no quorum");
     lead.propose("after").await.expect("it still leads");
 }

@@ -29,8 +29,10 @@ async fn a_file_with_an_order_key_keeps_its_order_however_it_is_sent() {
         assert!(bodies(&shown) == lines, "{how}: not in the order of the file");
     }
     // Without an order key these take another path.
-    for topic in ["async", "oneway"] {
-        cluster.produce_once(&format!("{topic} --count 1 --{topic}")).await;
+    for (topic, outcome) in [("async", "1 sent"), ("oneway", "1 handed over unacknowledged")] {
+        let line =
+            format!("produce {topic} --count 1 --{topic} --attempt-timeout 30s --send-timeout 30s");
+        cluster.signpost(&line).await.exits(0, &[outcome]);
         let show = async || cluster.signpost(&format!("consume {topic} -o json")).await.result();
         until_seen(topic, show, |shown| bodies(shown).len() == 3001).await;
     }

@@ -155,6 +155,22 @@ fn a_failed_request_is_forgotten_when_the_slave_has_caught_up() {
 }
 
 #[test]
+fn sends_wait_for_a_new_slave_only_when_it_is_near_the_end_and_was_not_just_refused() {
+    let (mut master, now) = (InSync::new(1, 1, rules(1)), LAG_MAX / 2);
+    master.connected(2, 7, false, 10, Duration::ZERO);
+    master.reported(2, 7, 10);
+    assert_eq!(master.confirm_offset(20, now), None, "it took long to copy, and is behind again");
+    master.reported(2, 7, 20);
+    assert_eq!(master.confirm_offset(30, now), Some(30));
+    assert_eq!(master.wish(now), None, "it lacks what was confirmed without it");
+    master.reported(2, 7, 30);
+    assert_eq!(master.wish(now), Some(Wish::Set(1, [1, 2].into())));
+    master.not_agreed("it is not alive", false, now);
+    assert_eq!(master.confirm_offset(30, now), None);
+    assert_eq!(master.confirm_offset(30, now + PAUSE_AFTER_REFUSAL), Some(30));
+}
+
+#[test]
 fn the_set_is_never_made_smaller_than_the_minimum() {
     let mut master = pair(rules(2));
     assert_eq!(master.refusal(Duration::ZERO), None);

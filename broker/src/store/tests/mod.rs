@@ -25,7 +25,7 @@ use super::read::{Batch, Contents, Limits, Reader, Status};
 use super::retention::{Cleaned, Retention};
 use super::{MessageOffsets, Recovery, Store, StoreError, StoreOptions, bare_message};
 
-const OPTIONS: StoreOptions = StoreOptions {
+pub(crate) const OPTIONS: StoreOptions = StoreOptions {
     segment_bytes: 4096,
     max_pending_bytes: 1 << 20,
     log_id: 0xA5A5_0001_FEED_BEEF,
@@ -65,7 +65,10 @@ async fn append(store: &Store, number: u32) -> Result<Vec<MessageOffsets>, Store
 }
 
 /// Stores messages one after the other, and returns where they lie.
-async fn send(store: &Store, numbers: impl IntoIterator<Item = u32>) -> Vec<MessageOffsets> {
+pub(crate) async fn send(
+    store: &Store,
+    numbers: impl IntoIterator<Item = u32>,
+) -> Vec<MessageOffsets> {
     let mut placed = Vec::new();
     for number in numbers {
         placed.extend(append(store, number).await.unwrap());

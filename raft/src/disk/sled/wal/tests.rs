@@ -1,3 +1,4 @@
+use signpost_testkit::assert_contains;
 use tempfile::TempDir;
 
 use super::*;
@@ -110,6 +111,21 @@ fn a_record_cut_short_ends_the_last_generation_and_damages_an_earlier_one() {
     // All of the earlier one gone: it may be in sled, and overwritten in part.
     std::fs::write(&path, b"").expect("emptied");
     assert_eq!(keys(&dir), ["c"]);
+}
+
+#[test]
+fn a_file_from_an_older_copy_and_a_file_that_is_too_large_are_refused() {
+    let (dir, mut wal) = rotated_twice();
+    let path = dir.path().join(FILES[0]);
+    let generation_0 = std::fs::read(&path).expect("read");
+    append(&mut wal, &["e"]);
+    wal.rotate().expect("rotated");
+    append(&mut wal, &["f"]);
+    let refusal = || Wal::open(dir.path(), true).expect_err("refused").to_string();
+    std::fs::write(&path, generation_0).expect("written");
+    assert_contains(&refusal(), &["generation 0 breaks off", "generation 3 begins"]);
+    wal.files[0].set_len(FILE_BYTES_MAX + 1).expect("grown");
+    assert_contains(&refusal(), &["wal-0 is too large"]);
 }
 
 #[test]
