@@ -73,8 +73,8 @@ impl NumberTaken {
     }
 }
 
-/// Checks that an empty replica was told enough to bootstrap or to join a cluster. For a replica with data its
-/// membership counts, whatever it was told.
+/// Checks that the configuration of an empty replica is enough to bootstrap or to join a cluster. A replica with data
+/// needs no such check, because it uses its stored membership instead.
 pub(crate) fn check_config(config: &Config) -> Result<(), String> {
     if config.join || config.peers.contains_key(&config.node_id) {
         return Ok(());
@@ -174,7 +174,7 @@ mod tests {
 
     /// What replica 1 is told when its number is bound to another disk and these members answer.
     fn advice(alive: &[NodeId]) -> String {
-        // It has the lowest number, and another replica is empty too. Nevertheless it must not bootstrap.
+        // Replica 1 has the lowest number, and another replica is empty too. Nevertheless it must not bootstrap.
         let answers = [in_cluster(2, &[(1, 111), (2, 2), (3, 3)]), empty(3)];
         let BootstrapStep::NumberTaken(taken) = step(1, &answers, false) else {
             panic!("a wiped replica went on")

@@ -1,5 +1,5 @@
 //! Makes snapshots, and limits the bytes of the log. Openraft makes a snapshot after a certain number of entries, and
-//! keeps some entries behind it. Entries may be large, so the bytes need a limit of their own.
+//! keeps some of the entries that it covers. Entries may be large, so the bytes need a limit of their own.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -68,7 +68,7 @@ pub(crate) async fn make_snapshot(core: &Core, deadline: Instant) -> Result<Inde
             if let Some(snapshot) = snapshot.filter(|made| made.index() >= applied.index()) {
                 return Ok(snapshot.index());
             }
-            // Openraft ignores a request while it makes a snapshot, which may cover less.
+            // The request is repeated: openraft ignores it while it builds a snapshot, which may cover fewer entries.
             if requested_at.is_none_or(|at| at.elapsed() >= REQUEST_INTERVAL) {
                 requested_at = Some(Instant::now());
                 core.raft.trigger().snapshot().await.map_err(|_| MemberError::Stopped)?;

@@ -16,8 +16,8 @@ pub struct Config {
     /// The name of the cluster. It protects against peers with wrong addresses. The bootstrap also gives the cluster a
     /// uuid, which identifies it.
     pub cluster_name: String,
-    /// The replicas that bootstrap the cluster, this one too, with the addresses of their ports for other replicas
-    /// (`host:port`). Host names are resolved for each connection. After the bootstrap the membership counts instead.
+    /// The replicas that bootstrap the cluster, including this one, with the addresses of their ports for other replicas
+    /// (`host:port`). Host names are resolved for each connection. After the bootstrap the membership takes precedence.
     pub peers: BTreeMap<NodeId, String>,
     /// The address of this replica's HTTP port, which the other replicas tell to clients.
     pub http_advertise: String,
@@ -35,8 +35,8 @@ pub struct Config {
     pub heartbeat_interval: Duration,
     /// The number of entries after which a snapshot is made.
     pub snapshot_every_entries: u64,
-    /// The number of entries that stay in the log behind a snapshot. They spare a follower that was away for a moment
-    /// the whole snapshot.
+    /// The number of entries that stay in the log although a snapshot covers them. A follower that was away for a moment
+    /// catches up from them, and does not need the whole snapshot.
     pub log_keep_entries: u64,
     /// The approximate limit of the log, in bytes. A snapshot is made at half of it.
     pub log_bytes_max: u64,
@@ -114,7 +114,7 @@ impl Config {
             cluster_name: self.cluster_name.clone(),
             election_timeout_min: ms(self.election_timeout_min),
             election_timeout_max: ms(self.election_timeout_max),
-            // Openraft also takes this as the time for an answer. `leadership::send_heartbeats` sends the heartbeats.
+            // Openraft also uses this as the timeout of an answer. `leadership::send_heartbeats` sends the heartbeats.
             heartbeat_interval: ms(answer_timeout(self.election_timeout_min)),
             enable_heartbeat: false,
             snapshot_policy: openraft::SnapshotPolicy::LogsSinceLast(self.snapshot_every_entries),

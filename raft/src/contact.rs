@@ -48,7 +48,7 @@ impl LeaderContact {
         LeaderContact { silence_max, ..LeaderContact::default() }
     }
 
-    /// Notes a new connection of this process, over which a leader may be heard.
+    /// Notes a new connection from a peer's `process`. A leader may be heard over it.
     pub(crate) fn connected(&self, process: Option<ProcessId>) -> LeaderConnection<'_> {
         let mut state = self.state.lock();
         state.last_number += 1;
@@ -65,7 +65,7 @@ impl LeaderContact {
         self.heard_again.notified().await;
     }
 
-    /// Follows which leader is lost. It becomes `None` as soon as any leader is heard.
+    /// Subscribes to the leader that is currently lost. The value becomes `None` as soon as any leader is heard.
     pub(crate) fn lost(&self) -> watch::Receiver<Option<LostLeader>> {
         self.lost.subscribe()
     }

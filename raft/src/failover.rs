@@ -144,8 +144,8 @@ async fn find(core: &Core, lost: &LostLeader) -> Finding {
     }
 }
 
-/// Whether nobody listens at the leader's address, or another process of the leader does. That is a later process,
-/// because two processes cannot use one disk.
+/// Whether nobody listens at the leader's address, or another process of the same replica does. In the second case the
+/// replica has restarted, because two processes cannot use one disk.
 async fn has_ended(core: &Core, lost: &LostLeader) -> bool {
     let leader = lost.vote.leader_id.voted_for;
     let Some((_, membership)) = view(core, lost.vote).await else { return false };

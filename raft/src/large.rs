@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use crate::blocking::LARGE_BYTES;
 
-/// Network and disk may be this slow.
+/// The lowest throughput of network and disk that the timeouts allow for.
 const BYTES_PER_SECOND: f64 = 4.0 * 1024.0 * 1024.0;
 
 /// The time that any large entry gets in addition.

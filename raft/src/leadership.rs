@@ -61,7 +61,7 @@ pub(crate) async fn transfer(
     seen.ok().and_then(|status| other(&status)).ok_or(MemberError::Stopped)
 }
 
-/// Of the other voters that answer now, the one with the longest log. `None` also if this replica does not lead.
+/// The voter with the longest log among the others that answer now. `None`: none answers, or this replica does not lead.
 async fn successor(core: &Core) -> Option<NodeId> {
     let replication = core.raft.metrics().borrow_watched().replication.clone()?;
     let replicated = |id: &NodeId| replication.get(id)?.as_ref().map(|last| last.index());

@@ -27,7 +27,7 @@
 //! | `large` | how long large entries may keep the followers silent |
 //! | [`blocking`], [`log_limit`] | run long work without blocking other tasks; limit how often a warning is written |
 //! | `quorum`, `types` | what a quorum is, and the types of openraft |
-//! | [`planted`] | bugs for tests, in no release |
+//! | [`planted`] | bugs that tests switch on; a release build has none |
 
 // `store/tests/words.rs` is also a part of the integration tests, which know this crate by its name.
 #[cfg(test)]

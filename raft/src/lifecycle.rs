@@ -219,7 +219,7 @@ async fn knows_of_removal(
     }
     match included_at {
         Some(included_at) => info.membership_index > included_at,
-        // Its addition may also be uncommitted or lost. The leader can tell, because no number is given twice.
+        // This replica's addition may just be uncommitted or lost. The leader can tell, because numbers are never reused.
         None => {
             timeout(LAST_PROBE_TIMEOUT, core.dialer.is_removed(address, info)).await == Ok(true)
         }
@@ -230,8 +230,8 @@ async fn knows_of_removal(
 pub(crate) const NOT_A_MEMBER: &str =
     "this replica is not a member: its addition is not committed yet, or it was removed";
 
-/// Whether this replica was removed, given that the leader's membership at this index lacks it. That follows only if an
-/// earlier membership contains it: the leader gives the same answer to a new replica whose addition is not committed yet.
+/// Whether this replica was removed, given that the leader's membership at this index lacks it. An earlier membership must
+/// contain the replica, because the leader gives the same answer to a new replica whose addition is not committed yet.
 pub(crate) fn was_removed_by(core: &Core, membership_index: Index) -> bool {
     let status = core.status.borrow();
     let was_member = status.includes(core.node_id()) && membership_index > status.membership_index;

@@ -1,4 +1,4 @@
-//! Limits how often a kind of log line is written that any client can cause.
+//! A rate limit for log lines that any client can cause.
 
 use std::time::Duration;
 

@@ -30,7 +30,7 @@ pub const SECTION_BYTES_MAX: usize = crate::codec::RECORD_BYTES_MAX as usize + 4
 pub enum CommandClass {
     /// It is applied quickly, in a batch with others.
     Short,
-    /// It is long, but overtakes waiting `Long` commands. Urgent commands must be rare, or those would starve.
+    /// It is long, but overtakes waiting `Long` commands. Urgent commands must be rare, or `Long` ones would starve.
     UrgentLong,
     /// It takes long to apply. The leader holds later commands back until it is applied, for five seconds at most.
     Long,

@@ -307,7 +307,7 @@ impl RunningReplica {
         Err(MemberError::NotLeader { leader: status.leader })
     }
 
-    /// A new leader does not know yet how far the others are, so this waits for that too.
+    /// Waits until a replica lags at most `LAG_MAX` entries. A new leader must first learn that replica's progress.
     async fn wait_until_caught_up(&self, id: NodeId, deadline: Instant) -> Result<(), MemberError> {
         loop {
             let lag = self.progress_of(id).map(|(_, lag)| lag);

@@ -50,7 +50,7 @@ impl Network for Tcp {
     }
 }
 
-/// Has the kernel send small messages at once, and close a connection whose other end has vanished.
+/// Sets `TCP_NODELAY`, so that small messages are sent at once, and keepalive, which detects a peer that has vanished.
 fn prepare(stream: TcpStream) -> io::Result<Box<dyn Stream>> {
     stream.set_nodelay(true)?;
     let keepalive = TcpKeepalive::new()

@@ -217,7 +217,7 @@ async fn write_batch(
         let commands: Vec<_> = commands.into_iter().map(|(command, _)| command).collect();
         return Some(core.raft.client_write_many(commands).await.ok()?.map(Result::ok).boxed());
     }
-    // openraft's batch write cannot check a term. It merges consecutive commands of one term itself.
+    // A batch write cannot check a term, so single writes are used. openraft merges consecutive ones of the same term.
     let mut results = FuturesOrdered::new();
     for (command, term) in commands {
         let (responder, written) = ProgressResponder::complete_only();

@@ -13,7 +13,6 @@ pub(crate) fn is_quorum(configs: &[BTreeSet<NodeId>], agrees: impl Fn(&NodeId) -
     !configs.is_empty() && configs.iter().all(is_majority)
 }
 
-/// Makes sets of voters for tests.
 #[cfg(test)]
 pub(crate) fn configs(sets: &[&[NodeId]]) -> Vec<BTreeSet<NodeId>> {
     sets.iter().map(|voters| voters.iter().copied().collect()).collect()

@@ -1,5 +1,5 @@
-//! Which members answer this replica, and how long an answer takes ([`ping`] asks them). So a lost quorum can be told
-//! from a slow network, and the replica can report which of them it has.
+//! Which members answer this replica, and how long an answer takes ([`ping`] asks them). So the replica can distinguish
+//! a lost quorum from a slow network, and report the right cause.
 
 pub(crate) mod ping;
 
@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use crate::config::answer_timeout;
 use crate::machine::NodeId;
 
-/// The quickest of this many answers counts, because a busy machine delays some answers and a slow network all.
+/// The quickest of this many answers is used, because a busy machine delays some answers, but a slow network delays all.
 const SAMPLES: usize = 5;
 
 /// A reported round trip is rounded up to a multiple of this, because it always varies a little.
@@ -69,7 +69,7 @@ pub enum Trouble {
 }
 
 impl Trouble {
-    /// Whether an operator who knows of `former` need not be told of this.
+    /// Whether this is so similar to `former` that it need not be logged again.
     pub(crate) fn is_like(&self, former: &Trouble) -> bool {
         match (self, former) {
             (Trouble::SlowNetwork { .. }, Trouble::SlowNetwork { .. }) => true,

@@ -47,7 +47,7 @@ pub struct StoppedReplica {
     pub committed: Index,
     /// The index of its last entry.
     pub last_index: Index,
-    /// The term of that entry. Of two logs, the one with the higher term is later; then the higher index counts.
+    /// The term of its last entry. Of two logs, the one with the higher term is later; for equal terms the index decides.
     pub last_term: u64,
     /// The members of its last committed membership, and of the last membership in its log.
     pub members: Vec<Member>,
@@ -172,9 +172,9 @@ impl NewCluster {
         Ok(())
     }
 
-    /// Writes the cluster to an empty disk, with tables that have these sections and this digest. They hold log indexes
-    /// up to `index`, so the log goes on above it. The disk is of use only if this succeeds: the caller must keep a
-    /// replica from opening it before.
+    /// Writes the cluster to an empty disk, with tables that have these sections and this digest. The tables hold log
+    /// indexes up to `index`, so the log continues above it. The caller must not let a replica open the disk until this
+    /// has succeeded.
     ///
     /// # Errors
     /// The disk is not empty, or cannot be written.

@@ -66,7 +66,7 @@ pub(crate) async fn stop_if_copy(core: Arc<Core>) {
             )));
         }
         sleep(CHECK_INTERVAL).await;
-        // No leader dials a copy.
+        // No leader dials a copy. So the check pauses while this replica knows a leader and has not moved.
         drop(status.wait_for(|status| status.leader.is_none() || status.moved_to.is_some()).await);
     }
 }
@@ -119,7 +119,7 @@ impl Core {
     }
 }
 
-/// The address of this replica, if the membership has other addresses for it than it was started with. A replica that
+/// The address of this replica, if it was started with addresses that differ from those in the membership. A replica that
 /// `--peers` does not list cannot know that its own address has changed.
 pub(crate) fn moved_to(status: &Status, config: &Config) -> Option<String> {
     let member = status.members.iter().find(|member| member.id == status.node_id)?;
@@ -143,7 +143,7 @@ fn is_local(address: &str) -> bool {
 }
 
 /// The entry in the membership for a replica that answers at `address`. A replica that does not know its host
-/// advertises its other ports at "every address": then they are at the host of `address`.
+/// advertises its other ports with a wildcard address, such as `0.0.0.0`. That is replaced by the host of `address`.
 pub(crate) fn peer_at(address: &str, info: &ReplicaInfo) -> Peer {
     let at_host = |advertised: &str| match (port_without_host(advertised), address.rsplit_once(':'))
     {
@@ -158,7 +158,7 @@ pub(crate) fn peer_at(address: &str, info: &ReplicaInfo) -> Peer {
     }
 }
 
-/// The port of an advertised address whose host is "every address".
+/// The port of an advertised address whose host is a wildcard address.
 fn port_without_host(advertised: &str) -> Option<&str> {
     let (host, port) = advertised.rsplit_once(':')?;
     is_every_address(host).then_some(port)

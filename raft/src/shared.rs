@@ -93,7 +93,7 @@ impl Core {
         self.config.election_timeout_max
     }
 
-    /// How long a replica may take to say who it is. That needs two round trips, or three with TLS.
+    /// How long a replica may take to answer a probe, which needs two round trips. `Dialer::probe` adds time for TLS.
     pub(crate) fn probe_timeout(&self) -> Duration {
         self.config.election_timeout_max.max(Duration::from_millis(500))
     }

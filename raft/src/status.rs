@@ -45,16 +45,16 @@ pub(crate) struct StatusUpdater {
     /// The latest term that this replica has led, and since when.
     elected: Option<(Term, Instant)>,
     leaderless_since: Option<Instant>,
-    /// When too few voters have last answered.
+    /// The last time at which too few voters answered.
     quorum_missed: Option<Instant>,
 }
 
 impl StatusUpdater {
-    /// Takes over what openraft's metrics say. Returns the new status.
+    /// Updates the status from openraft's metrics, and returns it.
     pub(crate) fn update(&mut self, core: &Core) -> Status {
         let leader_is_alive = self.leader_is_alive(core);
-        // The server metrics would not do: their vote is the last one on the disk, so its term may be older than that
-        // of their leader.
+        // `server_metrics` cannot be used here: it has the last vote on the disk, whose term may be older than that of
+        // the leader that it names.
         let metrics = core.raft.metrics();
         let metrics = metrics.borrow_watched();
         let membership = &metrics.committed_membership_config;
@@ -137,7 +137,7 @@ impl StatusUpdater {
         );
         match found {
             Some(Trouble::NoQuorum { .. }) => self.quorum_missed = Some(Instant::now()),
-            // The voters that have just come back need their time for an election.
+            // Voters that have just come back need time for an election.
             Some(Trouble::NoLeader)
                 if self.quorum_missed.is_some_and(|at| at.elapsed() < patience) =>
             {

@@ -8,7 +8,7 @@ use uuid::Uuid;
 use crate::machine::{NodeId, Term};
 
 openraft::declare_raft_types!(
-    /// openraft's configuration: encoded commands in, encoded outcomes out, one leader a term
+    /// openraft's configuration: encoded commands in, encoded outcomes out, one leader per term
     /// (Raft paper, section 5.2), and randomness that comes from a seed. Entries without a command have an empty outcome.
     pub(crate) TypeConfig:
         D = Payload,

@@ -1,8 +1,8 @@
-//! A full disk under the sled disk, wherever it may fail: in the write-ahead log, in sled while
-//! rows are flushed, or while either is opened. A process writes until a file may grow no further
-//! (`ulimit -f`: to a program that is a file system without room), and then ends, in good order or at
-//! once. With room again the directory has to open and to hold what was acknowledged; and without
-//! room it must not be called damaged, for whoever reads that throws the replica away.
+//! The file system fills up under a `SledDisk`, at each place where that can happen: in the write-ahead log, in sled
+//! while rows are flushed, or while either is opened. A process writes until a file may grow no further
+//! (`ulimit -f`, which acts like a full file system), and then ends, cleanly or abruptly. When there is space
+//! again, the directory must open and hold what was acknowledged. While there is no space, the directory must not
+//! be reported as damaged, because an operator would then discard the replica.
 #![cfg(unix)]
 #![allow(clippy::print_stdout)]
 
@@ -23,10 +23,10 @@ const CACHE_BYTES: u64 = 16 << 20;
 /// Directories, and how often each one fills up.
 const DIRS: u64 = 10;
 const ROUNDS: u64 = 5;
-/// Acknowledgements after which a round ends for want of a full disk.
+/// A round ends after this many acknowledgements if the disk has not filled up.
 const ACKNOWLEDGEMENTS: u64 = 250;
 const KEYS: u64 = 1_000;
-/// So that rows are flushed into sled all the time.
+/// `flush_bytes` is small, so that rows are flushed into sled all the time.
 const OPTIONS: SledOptions = SledOptions { wal: true, sled: true, flush_bytes: 64 * 1024 };
 
 const DIR: &str = "SIGNPOST_FULL_DISK_DIR";
@@ -35,15 +35,15 @@ const FROM: &str = "SIGNPOST_FULL_DISK_FROM";
 /// Whether the process ends at once.
 const ABRUPT: &str = "SIGNPOST_FULL_DISK_ABRUPT";
 
-/// The write of this number. Now and then a row is as large as they get.
+/// The key and value of the write with this number. Now and then a row has the largest allowed size.
 fn write(number: u64) -> (Vec<u8>, Vec<u8>) {
     let key = (number * 7_919 % KEYS).to_be_bytes().to_vec();
     let bytes = if number % 100 < 3 { VALUE_BYTES_MAX as u64 } else { 10 + number * 37 % 900 };
     (key, (0..bytes).map(|at| (at * 7 + number) as u8).collect())
 }
 
-/// The process whose files may not grow. It writes until it cannot, and leaves behind how often it
-/// had an acknowledgement.
+/// The process whose file size is limited. It writes until that fails, and records the number of its
+/// acknowledgements in a file.
 #[tokio::test]
 #[ignore = "no test of its own: the entry point of the process that the test below starts"]
 async fn child() {
@@ -74,8 +74,8 @@ async fn child() {
     }
 }
 
-/// Has a process write while no file may have more than this many KiB; returns its acknowledgements and
-/// what it said.
+/// Runs the child process with files limited to this many KiB. Returns the number of its acknowledgements,
+/// and its output.
 fn fill(dir: &Path, from: u64, kibibytes: u64, abrupt: bool) -> (u64, String) {
     fs::write(dir.join("acknowledged"), "0").expect("written");
     let [shell, words @ ..] = small_disk::launcher(kibibytes);
@@ -101,7 +101,7 @@ fn rows_after(writes: u64) -> BTreeMap<Vec<u8>, Vec<u8>> {
     (writes.saturating_sub(KEYS)..writes).map(write).collect()
 }
 
-/// Up to which write the directory holds them, which has to be one of these.
+/// How many writes the directory holds. Panics unless that number is in `acknowledged..=attempted`.
 fn written(dir: &Path, acknowledged: u64, attempted: u64) -> u64 {
     let disk = SledDisk::open_with(&dir.join("data"), CACHE_BYTES, OPTIONS)
         .unwrap_or_else(|error| panic!("with room again: {error}"));
@@ -126,7 +126,7 @@ fn a_directory_whose_disk_was_full_opens_again_and_has_lost_nothing() {
         let mut writes = 0;
         let mut dice = Random(seed);
         for round in 0..ROUNDS {
-            // Hardly any room, or some beside what there is.
+            // The limit leaves hardly any space, or some space beyond the longest file.
             let kibibytes = 8 + match round % 4 {
                 0 => dice.below(256),
                 _ => (longest_file(dir.path()) >> 10) + dice.below(1_536),

@@ -14,21 +14,21 @@ use signpost_testkit::power_cut::{Watched, all_over, failures, writes_before};
 const CACHE_BYTES: u64 = 16 << 20;
 const CUTS: u64 = 60;
 const ACKNOWLEDGEMENTS: u64 = 120;
-/// The disk is opened again after this many. The next writes are so large that they go into sled in two steps.
+/// The disk is reopened after this many acknowledgements. The next writes are so large that sled gets them in two steps.
 const REOPENED_AFTER: u64 = 64;
-/// The mark of one in this many acknowledgements is synchronised before it is given.
+/// Before one in this many acknowledgements, the mark is synced too.
 const MARK_SYNC_EVERY: u64 = 7;
 
 /// Which file is left out of the synchronisation.
 const WITHOUT: &str = "SIGNPOST_POWER_CUT_WITHOUT";
-/// So that rows are flushed into sled all the time.
+/// `flush_bytes` is small, so that rows are flushed into sled all the time.
 const OPTIONS: SledOptions = SledOptions { wal: true, sled: true, flush_bytes: 64 * 1024 };
 
 /// The `number`th write of the load: mostly a new row, sometimes the removal of an old one. Runs of
 /// the largest rows make pages as large as they get.
 fn write(number: u64) -> (Vec<u8>, Option<Vec<u8>>) {
     if number % 4 == 3 && number > 200 {
-        // Writes 3 of 4 are removals, so the rows from 200 back go one in four.
+        // Every fourth write is a removal. It removes the row that was put 201 writes earlier.
         return ((number - 201).to_be_bytes().to_vec(), None);
     }
     let bytes = if number % 200 < 40 { VALUE_BYTES_MAX as u64 } else { 10 + (number * 37 % 900) };
@@ -60,7 +60,7 @@ async fn child() {
     let options = SledOptions { wal: without != "wal", sled: without != "sled", ..OPTIONS };
     for numbers in [0..REOPENED_AFTER, REOPENED_AFTER..ACKNOWLEDGEMENTS] {
         if numbers.start > 0 {
-            // A process that is killed between a write and its fdatasync leaves the same.
+            // This leaves an unsynced record, like a process that is killed between a write and its fdatasync.
             let unsynced = SledOptions { wal: false, flush_bytes: 1 << 20, ..options };
             let disk = open(&watched.data_dir(), unsynced).expect("it opens");
             write_and_sync(&disk, numbers.start).await;
@@ -83,8 +83,8 @@ fn rows_after(writes: u64) -> BTreeMap<Vec<u8>, Vec<u8>> {
     last_writes.into_iter().filter_map(|(key, value)| Some((key, value?))).collect()
 }
 
-/// Opens an image and says what is wrong with it, if anything: it must hold what a prefix of the
-/// writes makes, and all that was acknowledged.
+/// Opens an image and says what is wrong with it, if anything: it must hold the result of a prefix of the
+/// writes, which includes all acknowledged ones.
 fn check(image: &Path, acknowledgements: u64) -> Result<(), String> {
     let disk = open(image, OPTIONS)?;
     let all = vec![]..=vec![0xff; 9];
@@ -112,14 +112,14 @@ fn check(image: &Path, acknowledgements: u64) -> Result<(), String> {
     ))
 }
 
-/// Cuts the power after these acknowledgements, while `without` is not synchronised: what was wrong afterwards. None when
-/// the test is skipped.
+/// Cuts the power after each of these acknowledgements, while the file `without` is not synced. Returns what was wrong
+/// after the cuts, or `None` if the test is skipped.
 fn cut(without: &str, after: impl IntoIterator<Item = u64>) -> Option<Vec<String>> {
     (!needs::skipped(&[Need::Minutes, Need::Strace]))
         .then(|| failures((WITHOUT, without), after, check))
 }
 
-/// Shows that this test would notice if a file were not synchronised: this many cuts lose data then.
+/// Shows that this test would notice if a file were not synchronised: more than `at_least` cuts must lose data then.
 fn finds_loss_without_fdatasync(without: &str, at_least: u64) {
     let Some(failures) = cut(without, all_over(ACKNOWLEDGEMENTS, CUTS)) else { return };
     println!("{} of {CUTS} cuts lost data, for example: {:?}", failures.len(), failures.first());

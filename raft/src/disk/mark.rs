@@ -1,8 +1,8 @@
 //! The file that keeps a disk's mark ([`Disk::put_mark`](super::Disk::put_mark)) apart from its
 //! tables.
 //!
-//! Two slots, each alone in its block, are written in turn, so that a write that is cut short harms
-//! the older mark only. What is read is the valid slot of the higher sequence.
+//! Two slots, each in its own block, are written in turn, so that a torn write damages only the older mark.
+//! Of the valid slots, the one with the higher sequence number is read.
 //!
 //! ```text
 //! crc32 of the rest: 4 bytes | sequence: 8 bytes | length: 2 bytes | the mark        (little-endian)
@@ -22,7 +22,7 @@ use super::{MARK_BYTES_MAX, invalid_data};
 const BLOCK_BYTES: u64 = 4096;
 const SLOTS: u64 = 2;
 const HEADER_BYTES: usize = 14;
-/// What a drive writes whole or not at all.
+/// The unit that a drive writes atomically.
 const SECTOR_BYTES: usize = 512;
 const _: () = assert!(HEADER_BYTES + MARK_BYTES_MAX <= SECTOR_BYTES);
 
@@ -36,7 +36,7 @@ impl MarkFile {
     /// Opens the file, or makes an empty one of its full length. The directory is not synchronised.
     ///
     /// # Errors
-    /// `InvalidData` when it holds marks and none is valid; otherwise what the system says.
+    /// `InvalidData` when it holds marks and none is valid; otherwise the operating system's error.
     pub(super) fn open(path: &Path) -> io::Result<MarkFile> {
         let file =
             OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path)?;
@@ -49,7 +49,7 @@ impl MarkFile {
             return Err(invalid_data(format!("no mark in {} is valid", path.display())));
         }
         if file.metadata()?.len() < SLOTS * BLOCK_BYTES {
-            // Written, not only sized: no later mark may need room, or a change of the file's extents.
+            // Writing zeros allocates the blocks, so that no later mark needs free space or changes the file's extents.
             let whole = vec![0; (SLOTS * BLOCK_BYTES) as usize];
             if last.is_none() {
                 file.write_all_at(&whole, 0)?;
@@ -106,7 +106,7 @@ mod tests {
             file.put(mark).expect("put");
             assert_eq!(found(), mark);
         }
-        // The third lies in slot 1.
+        // The third mark is in slot 1.
         let whole = std::fs::read(&path).expect("read");
         for torn in BLOCK_BYTES as usize..BLOCK_BYTES as usize + HEADER_BYTES + 5 {
             let mut bytes = whole.clone();

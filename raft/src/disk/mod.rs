@@ -5,8 +5,8 @@
 //! written before the call is durable. No stronger promise is needed: data that must change at once is reached through
 //! one key (a snapshot's pointer), which is written after the data.
 //!
-//! A disk also keeps one small *mark*, apart from the tables. It says what they must hold, and survives when they are
-//! damaged. Its writes have no order relative to those of the tables.
+//! A disk also keeps one small *mark*, apart from the tables. The mark says what the tables must hold, and survives when
+//! they are damaged. Its writes have no order relative to those of the tables.
 
 mod fail_stop;
 mod mark;
@@ -129,7 +129,6 @@ pub(crate) fn copy_of(error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), error.to_string())
 }
 
-/// An error that says that bytes are not what they should be.
 pub(crate) fn invalid_data(what: impl ToString) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, what.to_string())
 }

@@ -1,6 +1,6 @@
-//! A disk in memory that does what disks do: it loses what was not synchronised, fails, fills up
-//! and is slow. Deterministic by its seed, without threads, on tokio's clock: it runs inside a
-//! simulation.
+//! A disk in memory with the faults of a real one: it loses what was not synchronised, fails, fills up
+//! and is slow. It is deterministic for a given seed, has no threads and uses tokio's clock, so that it
+//! can run inside a simulation.
 
 mod crash;
 
@@ -15,7 +15,7 @@ pub use self::crash::Loss;
 use self::crash::{Marks, StoredRows, Write, next, perform, survivors};
 use super::{Disk, DiskFuture, KeyRange, Row, Table, check_mark, check_value};
 
-/// One step in the life of a recorded disk.
+/// One step in the history of a recording disk.
 #[derive(Debug, Clone)]
 enum Step {
     Write(Write),
@@ -31,7 +31,7 @@ struct DiskState {
     rows: StoredRows,
     durable: StoredRows,
     unsynced: Vec<Write>,
-    /// Writes and marks that were tried, and of those the ones that worked; syncs that were asked for.
+    /// `tried` counts attempts to write a row or a mark, `writes` successful writes of rows, and `syncs` requested syncs.
     tried: u64,
     writes: u64,
     syncs: u64,
@@ -57,7 +57,7 @@ pub struct SimulatedDisk {
 }
 
 impl SimulatedDisk {
-    /// An empty disk; whatever it leaves to chance comes from `seed`.
+    /// An empty disk whose random choices all come from `seed`.
     pub fn new(seed: u64) -> SimulatedDisk {
         SimulatedDisk::from_parts(seed, StoredRows::new(), None)
     }
@@ -94,8 +94,8 @@ impl SimulatedDisk {
         self.state.lock().history.as_ref().map_or(0, Vec::len)
     }
 
-    /// The disk as a crash after the first `steps` steps would have left it; `seed` decides what
-    /// is left to chance. Only of a disk that is [recording](SimulatedDisk::recording).
+    /// The disk as a crash after the first `steps` steps would have left it; random choices come from
+    /// `seed`. This works only for a disk that is [recording](SimulatedDisk::recording).
     #[must_use]
     pub fn image_at(&self, steps: usize, loss: Loss, seed: u64) -> SimulatedDisk {
         let state = self.state.lock();
@@ -117,27 +117,27 @@ impl SimulatedDisk {
         SimulatedDisk::from_parts(chance, rows, marks.survivor(loss, chance))
     }
 
-    /// A copy of the disk as the end of the process would leave it, all that it was told included.
+    /// A copy of the disk as the end of the process would leave it: with all writes, synced or not.
     #[must_use]
     pub fn image(&self) -> SimulatedDisk {
         let state = self.state.lock();
         SimulatedDisk::from_parts(state.seed, state.rows.clone(), state.marks.now().cloned())
     }
 
-    /// Lets the `nth` write from now on fail (1 is the next).
+    /// Makes the `nth` write from now on fail (1 is the next).
     pub fn fail_write(&self, nth: u64) {
         let mut state = self.state.lock();
         state.failing_write = Some(state.tried + nth);
     }
 
-    /// Lets the `nth` sync from now on fail (1 is the next). What it should have made durable never
-    /// will be, whatever a later sync says.
+    /// Makes the `nth` sync from now on fail (1 is the next). The writes that it covers never become
+    /// durable, even if a later sync succeeds.
     pub fn fail_sync(&self, nth: u64) {
         let mut state = self.state.lock();
         state.failing_sync = Some(state.syncs + nth);
     }
 
-    /// Lets every put from now on panic, as a bug in a disk's code would.
+    /// Makes every put from now on panic, as a bug in a disk's code would.
     pub fn panic_at_puts(&self) {
         self.state.lock().panics = true;
     }
@@ -152,7 +152,7 @@ impl SimulatedDisk {
         self.state.lock().has_blocked
     }
 
-    /// Lets writes and syncs work again that were to fail. What a failed sync has lost stays lost.
+    /// Cancels the planned failures of writes and syncs, and the capacity limit. What a failed sync has lost stays lost.
     pub fn heal(&self) {
         let mut state = self.state.lock();
         state.failing_write = None;
@@ -170,7 +170,7 @@ impl SimulatedDisk {
         self.state.lock().capacity_bytes = capacity_bytes;
     }
 
-    /// Lets every sync take a time from this range.
+    /// Makes every sync take a random time from this range.
     pub fn set_sync_latency(&self, latency: Option<RangeInclusive<Duration>>) {
         self.state.lock().sync_latency = latency;
     }
@@ -187,12 +187,12 @@ impl SimulatedDisk {
         rows.map(|((table, key), value)| (*table, key.clone(), value.clone())).collect()
     }
 
-    /// What no crash can take of a row.
+    /// The durable value of a row, without the writes that are not synced yet.
     pub fn durable(&self, table: Table, key: &[u8]) -> Option<Vec<u8>> {
         self.state.lock().durable.get(&(table, key.to_vec())).cloned()
     }
 
-    /// Changes the bytes of a row behind the replica's back, durably.
+    /// Corrupts a row: changes its bytes durably, without the replica's knowledge.
     pub fn damage(&self, table: Table, key: &[u8], change: impl FnOnce(&mut Vec<u8>)) {
         let mut state = self.state.lock();
         let row = (table, key.to_vec());
@@ -251,7 +251,7 @@ impl DiskState {
         Ok(())
     }
 
-    /// Takes the writes out of the unsynchronised ones that are among the first `upto`.
+    /// Removes and returns those unsynced writes that are among the disk's first `upto` writes.
     fn take_unsynced(&mut self, upto: u64) -> Vec<Write> {
         let later = usize::try_from(self.writes - upto).unwrap_or(usize::MAX);
         let done = self.unsynced.len().saturating_sub(later);
@@ -308,7 +308,7 @@ impl Disk for SimulatedDisk {
             }
             let mut state = disk.state_unless_crashed()?;
             let covered = state.take_unsynced(upto);
-            // A disk that was healed meanwhile does what it should.
+            // This is checked after the latency, so the sync succeeds if the disk was healed meanwhile.
             if state.failing_sync == Some(number) {
                 state.failures += 1;
                 // As after a failed writeback, the rows can still be read, but no later sync saves them.

@@ -13,7 +13,7 @@ use tokio::time::timeout;
 /// How long a known name waits for its lookup. This leaves time for a vote within the default election timeout.
 const LOOKUP_WAIT: Duration = Duration::from_millis(30);
 
-/// The names of members, and those that operators have given.
+/// Each `host:port` that has been dialled by name. These are addresses of members, or ones that operators have given.
 static NAMES: Mutex<BTreeMap<String, Name>> = Mutex::new(BTreeMap::new());
 
 #[derive(Clone, Default)]

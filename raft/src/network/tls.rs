@@ -1,8 +1,8 @@
 //! TLS between replicas, over any other network.
 //!
 //! A cluster goes from plain text to TLS replica by replica. First each replica speaks both: it dials with TLS, and
-//! with plain text where that fails. So a wrong certificate costs no connection yet, and the log tells of it. Then each
-//! replica speaks TLS alone.
+//! with plain text where that fails. So a wrong certificate breaks no connection yet, and is only logged. Then each
+//! replica speaks only TLS.
 
 use std::io;
 use std::net::SocketAddr;
@@ -29,7 +29,7 @@ pub fn secured(
     (network, Box::new(TlsListener { listener, keys, needs_tls }))
 }
 
-/// Makes a program that dials replicas, and does not listen, dial them as `security` says.
+/// Wraps `network` so that it dials replicas as `security` says. This is for a program that does not listen.
 #[must_use]
 pub fn secured_dialling(network: Arc<dyn Network>, security: &PortSecurity) -> Arc<dyn Network> {
     let Some(keys) = security.keys() else { return network };
@@ -87,8 +87,8 @@ impl TlsNetwork {
     }
 }
 
-/// A replica with a wrong certificate is one that cannot be reached. `InvalidData` would mean that it can be, and has
-/// sent something unexpected.
+/// A replica with a wrong certificate counts as unreachable. `InvalidData` would tell callers that it is reachable, and
+/// has sent something unexpected.
 fn as_unreachable(error: io::Error) -> io::Error {
     match error.kind() {
         io::ErrorKind::InvalidData => io::Error::other(error),
@@ -126,14 +126,14 @@ mod tests {
     use super::*;
     use crate::network::Tcp;
 
-    /// What a replica of this kind dials with, and its port.
+    /// The network, the listener and the address of a replica with this security.
     async fn replica(security: PortSecurity) -> (Arc<dyn Network>, Box<dyn Listener>, String) {
         let (listener, address) = signpost_testkit::listen().await;
         let (network, listener) = secured(Arc::new(Tcp), Box::new(listener), security);
         (network, listener, address)
     }
 
-    /// Whether a greeting arrives, and its answer.
+    /// Whether a greeting from one replica reaches the other, and the answer comes back.
     async fn reaches(from: &PortSecurity, to: &PortSecurity) -> bool {
         let (network, _, _) = replica(from.clone()).await;
         let (_, mut listener, address) = replica(to.clone()).await;
@@ -141,7 +141,7 @@ mod tests {
             loop {
                 let (mut stream, _) = listener.accept().await.expect("accepted");
                 let mut greeting = [0; 5];
-                // As the peers' protocol does, it closes the connection after what it does not know.
+                // Like the peers' protocol, this server closes the connection after unknown bytes.
                 if stream.read_exact(&mut greeting).await.is_ok() && &greeting == b"hello" {
                     stream.write_all(&greeting).await.expect("written");
                     stream.flush().await.expect("written");

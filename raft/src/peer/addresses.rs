@@ -14,7 +14,7 @@ pub(crate) struct MemberAddresses(Mutex<BTreeMap<NodeId, MemberAddress>>);
 
 struct MemberAddress {
     in_membership: String,
-    /// This is the same address, unless the member was found at another one.
+    /// Equal to `in_membership`, unless the member was found at another address.
     dialled: String,
 }
 

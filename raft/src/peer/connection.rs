@@ -19,7 +19,7 @@ use super::message::{PeerRequest, PeerResponse};
 use crate::machine::NodeId;
 use crate::types::Peer;
 
-/// What a connection leads to.
+/// The peer to which a connection is made, and how it is dialled.
 #[derive(Clone)]
 pub(super) struct Target {
     pub(super) dialer: Dialer,

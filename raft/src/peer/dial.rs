@@ -45,8 +45,8 @@ impl Dialer {
         Dialer { network, identity: Arc::new(identity), addresses: Arc::default() }
     }
 
-    /// Dials a member, which must be on the disk that the membership names. The address in `peer` counts if none is
-    /// known here.
+    /// Dials a member, which must be on the disk that the membership names. The address in `peer` is used only if
+    /// `addresses` has none for this member.
     pub(crate) async fn dial(
         &self,
         to: NodeId,
@@ -85,7 +85,7 @@ impl Dialer {
         Ok(self.probe_process(address, within).await?.0)
     }
 
-    /// The same, and which process it is. A replica of an earlier release does not say that.
+    /// Like `probe`, but also returns the id of the replica's process. It is `None` for a replica of an earlier release.
     pub(crate) async fn probe_process(
         &self,
         address: &str,

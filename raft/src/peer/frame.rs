@@ -36,7 +36,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The number of a request on its connection. The answer has the same number.
 pub(crate) type CallId = u64;
 
-/// Takes what [`Frames::next`] returns.
+/// A callback that gets each result of [`Frames::next`].
 type OnFrame<'f> = &'f mut (dyn FnMut(Option<(CallId, Bytes)>) -> io::Result<()> + Send);
 
 /// A connection that is read and written in frames. A read can be cancelled without losing data.
@@ -72,7 +72,7 @@ impl Frames {
         timeout(ANSWER_TIMEOUT, self.send(id, message)).await?
     }
 
-    /// Sends an encoded message. With `on_frame`, this reads while the other end takes no more, and passes on what arrives.
+    /// Sends an encoded message. With `on_frame`, this reads while the write is blocked, and passes on each frame.
     /// One of the two ends must do that, or two large messages would block each other.
     pub(crate) async fn send_encoded(
         &mut self,

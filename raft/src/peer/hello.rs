@@ -19,8 +19,8 @@ pub(crate) enum Purpose {
     Snapshot,
     /// Read indices and the application's calls.
     Call,
-    /// Asks which replica listens. Every replica that names the right cluster may ask it. If it names `to_disk`, it also
-    /// asks whether its sender was removed.
+    /// Asks which replica listens. Every replica that names the right cluster may send a probe. A probe that names
+    /// `to_disk` also asks whether its sender was removed.
     Probe,
 }
 
@@ -121,7 +121,7 @@ pub(crate) enum Refusal {
     Cluster { ours: Option<Uuid> },
     #[error("replica {ours} listens at this address, not the one that was meant: check --peers")]
     Node { ours: NodeId },
-    /// Its disk was emptied, or its address was given to another replica.
+    /// The disk of the accepting replica was emptied, or its address was given to another replica.
     #[error(
         "this replica has disk {ours}, not the one that its number is bound to: \
          it was wiped; replace it under a new number (signpost cluster remove, add)"
@@ -188,7 +188,6 @@ pub(crate) fn judge(hello: &Hello, cluster_name: &str, us: &ReplicaInfo) -> Verd
     }
 }
 
-/// Members and replicas for tests.
 #[cfg(test)]
 pub(crate) mod samples {
     use super::*;

@@ -37,7 +37,7 @@ pub(crate) enum PeerRequest {
     ReadIndex { vote: Vote },
     /// A call of the application.
     Call(Bytes),
-    /// Asks for a sign that the other replica is there.
+    /// Checks that the other replica answers.
     Ping,
     /// The sender believes that this leader's process has ended, and asks whether the receiver agrees.
     LeaderGone { vote: Vote },

@@ -12,7 +12,7 @@ use uuid::Uuid;
 use super::hello::{Hello, Refusal};
 use crate::machine::NodeId;
 
-/// The log mentions whom it has refused at most once in this time.
+/// Each refused replica or host is logged at most once in this time.
 const SILENCE: Duration = Duration::from_secs(30);
 
 /// The largest number of refused replicas and hosts that are remembered.
@@ -22,11 +22,11 @@ const REFUSED_MAX: usize = 64;
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Refused {
     Replica(NodeId, Uuid),
-    /// A program on this host that has not shown that it is a replica.
+    /// A program at this IP address that has not proved that it is a replica.
     Stranger(IpAddr),
 }
 
-/// When the log last mentioned whom.
+/// When each refused replica or host was last logged.
 #[derive(Default)]
 pub(crate) struct RefusalLog(Mutex<BTreeMap<Refused, Instant>>);
 

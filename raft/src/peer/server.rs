@@ -98,8 +98,8 @@ async fn connection(stream: Box<dyn Stream>, from: SocketAddr, core: &Arc<Core>)
     core.stop_on_panic(accepted).await.unwrap_or(Ok(()))
 }
 
-/// Whether a quorum confirms this replica as the leader, and its membership lacks `id`. A removal is final for whoever
-/// hears of it, and a leader that is cut off does not know whom its successor has added.
+/// Whether a quorum confirms this replica as the leader, and its membership lacks `id`. The quorum is needed because a
+/// reported removal is final, and a leader that is cut off does not know which replicas its successor has added.
 async fn leads_without(core: &Core, id: NodeId) -> bool {
     let deadline = Instant::now() + core.round_timeout();
     let Ok(round) = core.join_next_round(deadline).await else { return false };

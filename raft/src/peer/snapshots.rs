@@ -42,7 +42,7 @@ pub(super) async fn send(
     let mut parts = (0..header.chunks).map(chunk).chain([Ok(PeerRequest::SnapshotEnd)]);
     // The window grows with each answer. Sending all of it at once would time out on a narrow link.
     let mut growing = iter::repeat_n(2, CHUNKS_IN_FLIGHT - 1);
-    // After the end the peer verifies and stores the whole snapshot, and answers `Pong` until that is done.
+    // After `SnapshotEnd` the peer verifies and stores the whole snapshot, and answers `Pong` until that is done.
     while matches!(response, PeerResponse::Received | PeerResponse::Pong) {
         let next: io::Result<Vec<_>> = parts.by_ref().take(growing.next().unwrap_or(1)).collect();
         let next = next.map_err(|error| {

@@ -31,7 +31,7 @@ const VERSION_BITS: u32 = 16;
 pub(crate) struct ProcessId(NonZeroU64);
 
 impl ProcessId {
-    /// Made from fresh randomness.
+    /// `random` must be new for each process.
     pub(crate) fn new(random: Uuid) -> ProcessId {
         let bits = random.as_u64_pair().1 << VERSION_BITS >> VERSION_BITS;
         ProcessId(NonZeroU64::new(bits).unwrap_or(NonZeroU64::MIN))

@@ -11,13 +11,11 @@ use crate::machine::NodeId;
 use crate::peer::message::{PeerRequest, PeerResponse};
 use crate::shared::Core;
 
-/// How often each member is pinged.
 const PING_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A member that takes longer to answer counts as silent.
 const ANSWER_MAX: Duration = Duration::from_secs(3);
 
-/// Pings the members again and again.
 pub(crate) async fn ping_members(core: Arc<Core>) {
     let mut ticks = interval(PING_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -56,6 +54,6 @@ async fn ping(core: &Core, id: NodeId) -> (NodeId, Option<Duration>) {
     if first.is_none() || core.reachability.answers(id) {
         return (id, first);
     }
-    // The first answer may have taken a new connection, which does not count.
+    // The first ping may have included the time to connect, so a second one is measured.
     (id, answered().await)
 }

@@ -119,7 +119,7 @@ pub enum StopReason {
 }
 
 impl StopReason {
-    /// The log or the tables are not what they were, for this reason.
+    /// The reason to stop when the log or the tables are damaged.
     pub(crate) fn untrusted_data(why: &dyn Display) -> StopReason {
         StopReason::CannotGoOn(format!(
             "this replica has stopped, because its log or its tables cannot be trusted any more: {why}"

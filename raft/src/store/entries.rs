@@ -127,7 +127,7 @@ pub(super) struct Entries<'a> {
 }
 
 impl<'a> Entries<'a> {
-    /// Those with `first ≤ index ≤ last`.
+    /// Reads the entries with `first ≤ index ≤ last`.
     pub(super) fn new(disk: &'a dyn Disk, first: Index, last: Index) -> io::Result<Entries<'a>> {
         let start = run_start(disk, first)?.unwrap_or(first);
         let unread = (first <= last).then(|| head_key(start)..=end_key(last));
@@ -202,7 +202,7 @@ impl<'a> Entries<'a> {
     }
 }
 
-/// The first entry of a run's bytes, and those behind it.
+/// Splits a run's bytes into its first entry and the rest.
 fn split_entry(run: &[u8]) -> Option<(&[u8], &[u8])> {
     let (length, rest) = run.split_first_chunk::<LENGTH_BYTES>()?;
     rest.split_at_checked(u32::from_le_bytes(*length) as usize)

@@ -20,9 +20,9 @@ pub(crate) struct Identity {
     pub(crate) disk_id: Uuid,
     /// The cluster that it belongs to, once that was bootstrapped or this replica was added to it.
     pub(crate) home: Option<Home>,
-    /// The index of the latest membership seen here that contains this replica. `None` means that it has never received
-    /// one. For a while after a restart it knows only older memberships. If it is missing in those, that does not mean
-    /// that it was removed.
+    /// The index of the latest membership seen here that contains this replica, or `None` if it has never received one.
+    /// For a while after a restart the replica knows only older memberships. If those lack the replica, that does not
+    /// mean that it was removed.
     pub(crate) held_at: Option<Index>,
     /// Whether it was removed from its cluster. It can never come back.
     pub(crate) removed: bool,
@@ -30,13 +30,12 @@ pub(crate) struct Identity {
     pub(crate) highest_node_id: NodeId,
 }
 
-/// A place in a cluster.
+/// The cluster to which a disk belongs, and the replica's number there.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Home {
     /// The cluster's id, which was created at the bootstrap.
     pub(crate) cluster: Uuid,
     pub(crate) cluster_name: String,
-    /// This replica's number in it.
     pub(crate) node_id: NodeId,
 }
 
@@ -91,7 +90,6 @@ impl IdentityStore {
         self.change(|identity| identity.held_at = identity.held_at.max(Some(at))).await
     }
 
-    /// Notes that this replica was removed.
     pub(crate) async fn set_removed(&self) -> io::Result<()> {
         self.change(|identity| identity.removed = true).await
     }

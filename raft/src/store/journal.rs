@@ -15,8 +15,8 @@ use crate::machine::Index;
 /// One applied command.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JournalRecord {
-    /// Its log index. A restart applies again what follows the snapshot, so an index may come
-    /// more than once; with the same contents each time.
+    /// Its log index. A restart applies the entries after the snapshot again, so an index may occur
+    /// more than once, with the same contents each time.
     pub index: Index,
     /// The command, encoded ([`codec::decode`]).
     pub command: Bytes,
@@ -38,7 +38,7 @@ impl Journal {
     /// replica down, because only checkers need the journal, and a power cut may damage it: it is never synced.
     ///
     /// # Errors
-    /// The path cannot be that of a journal.
+    /// The path is not an ordinary file, or the file cannot be opened.
     pub(crate) fn open(path: &Path) -> io::Result<Option<Journal>> {
         use io::ErrorKind::{InvalidData, StorageFull};
         match Self::append_to(path) {
@@ -53,10 +53,10 @@ impl Journal {
         }
     }
 
-    /// Opens a file to append to; a record that a crash has cut short is cut off.
+    /// Opens a file for appending, and removes a last record that a crash has left incomplete.
     ///
     /// # Errors
-    /// What the system says; or when it is a pipe or a device, which cannot be read to its end.
+    /// An I/O error or a damaged record; or the path is a pipe or a device, which cannot be read to its end.
     pub(crate) fn append_to(path: &Path) -> io::Result<Journal> {
         if path.exists() && !path.is_file() {
             let text = format!("{}: a journal must be an ordinary file", path.display());
@@ -85,12 +85,12 @@ impl Journal {
 /// Reads a journal. A last record that was cut short by a crash is left out.
 ///
 /// # Errors
-/// `InvalidData` when another record is damaged; otherwise what the system says.
+/// `InvalidData` when another record is damaged; otherwise the operating system's error.
 pub fn read_journal(path: &Path) -> io::Result<Vec<JournalRecord>> {
     Ok(scan(&std::fs::read(path)?)?.0)
 }
 
-/// The whole records, and the bytes that they take.
+/// The complete records, and their total size in bytes.
 fn scan(bytes: &[u8]) -> io::Result<(Vec<JournalRecord>, u64)> {
     let mut records = Vec::new();
     let mut at = 0;

@@ -194,7 +194,6 @@ impl LogStore {
         Ok(())
     }
 
-    /// What the log has done since it was opened.
     pub(crate) fn counters(&self) -> LogCounters {
         let contents = self.log.contents.lock();
         LogCounters {

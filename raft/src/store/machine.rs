@@ -142,7 +142,7 @@ impl MachineStore {
     /// Replaces the tables by those of a snapshot, without publishing them.
     fn restore(&mut self, meta: &SnapshotMeta, data: &SnapshotData) -> io::Result<()> {
         let index = index_of(meta.last_log_id);
-        // A damaged stream also makes `restore` fail. So it is reported first.
+        // A damaged stream also makes `restore` fail. So the stream's error is reported first.
         let restored = data.read(|sections| self.machine.restore(index, sections))?;
         let refused = |what: String| {
             invalid_data(format!("the snapshot at index {index} cannot be restored: {what}"))

@@ -41,7 +41,6 @@ struct DiskMark {
 }
 
 impl Mark {
-    /// Writes the disk's mark.
     pub(super) fn put(&self, disk: &dyn Disk) -> io::Result<()> {
         let mark = DiskMark {
             vote: self.vote.as_ref().map(Into::into),

@@ -61,8 +61,8 @@ impl Store {
     ///
     /// # Errors
     /// `InvalidData`, with what is wrong and what to do, when a record is damaged, the log has a
-    /// hole, log and snapshot do not meet, or something that was acknowledged is missing; otherwise
-    /// what the disk says.
+    /// hole, there is a gap between snapshot and log, or something that was acknowledged is missing;
+    /// otherwise the disk's error.
     pub(crate) async fn open(device: Arc<dyn Disk>, fresh_disk_id: Uuid) -> io::Result<Store> {
         let disk = Arc::new(FailStopDisk::new(Arc::clone(&device)));
         // Before anything is written or removed: the disk must hold what its mark says.

@@ -62,7 +62,7 @@ fn checksum(table: Table, key: &[u8], version: u8, body: &[&[u8]]) -> u32 {
 /// Frames a body, given in parts.
 ///
 /// # Panics
-/// When it is larger than [`BODY_BYTES_MAX`]: callers cut before they come here.
+/// When it is larger than [`BODY_BYTES_MAX`]. Callers must split larger data first.
 pub(super) fn with_checksum(table: Table, key: &[u8], body: &[&[u8]]) -> Vec<u8> {
     let body_bytes: usize = body.iter().map(|part| part.len()).sum();
     assert!(body_bytes <= BODY_BYTES_MAX, "a record of {body_bytes} bytes was not cut");
@@ -78,7 +78,7 @@ pub(super) fn with_checksum(table: Table, key: &[u8], body: &[&[u8]]) -> Vec<u8>
 /// The body of a framed record.
 ///
 /// # Errors
-/// `InvalidData` when it is damaged or of a later version.
+/// `InvalidData` when it is damaged or of another version.
 pub(super) fn checked_body<'a>(table: Table, key: &[u8], value: &'a [u8]) -> io::Result<&'a [u8]> {
     let Some((mut header, body)) = value.split_at_checked(HEADER_BYTES) else {
         return Err(damaged(table, key, format!("only {} bytes are left of it", value.len())));
@@ -130,17 +130,17 @@ pub(super) fn part_key(number: u64, part: u32) -> Vec<u8> {
     [&number.to_be_bytes()[..], &part.to_be_bytes()].concat()
 }
 
-/// A key behind all rows with this number.
+/// A key that sorts after all rows with this number.
 pub(super) fn end_key(number: u64) -> Vec<u8> {
     part_key(number, u32::MAX)
 }
 
-/// The eight bytes of an index or a number, in the order of keys.
+/// The log index or snapshot number in the first eight bytes of a key. It is big-endian, so that keys sort by it.
 pub(super) fn number_at(key: &[u8]) -> Option<u64> {
     Some(u64::from_be_bytes(key.get(..8)?.try_into().ok()?))
 }
 
-/// The four bytes of a part's or a chunk's number that follow.
+/// The number of the part or chunk, in bytes 8 to 11 of a key.
 fn part_at(key: &[u8]) -> Option<u32> {
     Some(u32::from_be_bytes(key.get(8..12)?.try_into().ok()?))
 }
@@ -234,7 +234,7 @@ struct DiskEntry {
     payload: DiskPayload,
 }
 
-/// Encodes an entry for the disk, behind what `bytes` holds already.
+/// Encodes an entry for the disk, and appends it to `bytes`.
 pub(super) fn encode_entry(entry: &Entry, bytes: &mut Vec<u8>) -> io::Result<()> {
     let payload = match &entry.payload {
         EntryPayload::Blank => DiskPayload::Blank,

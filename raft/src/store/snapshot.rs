@@ -1,11 +1,11 @@
 //! Snapshots: a machine's sections as a stream, cut into chunks that are rows of the disk. In the stream each
 //! section follows its length (4 bytes, little-endian).
 //!
-//! A snapshot is written under a number of its own, made durable, and only then pointed to by the
-//! one record that says which snapshot is the current one. What is not pointed to is removed: when
-//! the last reader lets go of it, or at the next opening.
+//! A snapshot is written under a new number and made durable. Only then is the *pointer* updated: the
+//! one record that says which snapshot is the current one. Any other snapshot is removed when its
+//! last reader drops it, or at the next opening.
 //!
-//! Between replicas it travels as its [`SnapshotHeader`] and its chunks in order: the sender reads
+//! A snapshot is sent to a replica as its [`SnapshotHeader`] and its chunks in order: the sender reads
 //! them by number ([`SnapshotData::chunk`]), the receiver puts them on its own disk one by one
 //! ([`SnapshotWriter`]). Each side handles one chunk at a time.
 
@@ -123,7 +123,7 @@ impl SnapshotData {
     /// end early when something is wrong, so nothing of them may be published before this has succeeded.
     ///
     /// # Errors
-    /// `InvalidData` when the stream is damaged; what the disk says when it failed.
+    /// `InvalidData` when the stream is damaged; otherwise the disk's error.
     pub(crate) fn read<T>(&self, consume: impl FnOnce(SectionIter<'_>) -> T) -> io::Result<T> {
         let (read, pending) = Default::default();
         let mut reader = Sections { data: self.clone(), read, pending };
@@ -136,7 +136,7 @@ impl SnapshotData {
     }
 }
 
-/// Takes the chunks of a new snapshot, in order. Dropped unfinished, it leaves nothing behind.
+/// Writes the chunks of a new snapshot, in order. If it is dropped before it has finished, its chunks are removed.
 pub(crate) struct SnapshotWriter {
     chunks: Arc<Chunks>,
     flusher: Flusher,
@@ -147,7 +147,7 @@ impl SnapshotWriter {
     /// Puts the next chunk.
     ///
     /// # Errors
-    /// `InvalidData` when it is empty or too large, or the whole is; otherwise what the disk says.
+    /// `InvalidData` when the chunk is empty or too large, or the snapshot is too large; otherwise the disk's error.
     pub(crate) fn put(&mut self, chunk: &[u8]) -> io::Result<()> {
         let bytes = self.written.bytes + chunk.len() as u64;
         if chunk.is_empty() || chunk.len() > CHUNK_BYTES_MAX || bytes > SNAPSHOT_BYTES_MAX {
@@ -212,7 +212,7 @@ pub(crate) struct SnapshotStore {
     sweeper: Sweeper,
     next_number: AtomicU64,
     current: Mutex<Option<Snapshot>>,
-    /// Held while the pointer moves.
+    /// Held while another snapshot is made the current one.
     adopting: tokio::sync::Mutex<()>,
 }
 
@@ -287,8 +287,8 @@ impl SnapshotStore {
         writer.finish(tables_digest).await
     }
 
-    /// Makes a finished snapshot the current one, durably, and lets go of the one before. One that
-    /// lies on another disk is copied first. Does nothing if the current one is newer.
+    /// Makes a finished snapshot the current one, durably, and marks the previous one as obsolete. A snapshot
+    /// on another disk is copied first. Does nothing if the current one is newer.
     pub(crate) async fn adopt(&self, meta: &SnapshotMeta, data: SnapshotData) -> io::Result<()> {
         let Self { disk, flusher, current, adopting, .. } = self;
         let _one_at_a_time = adopting.lock().await;

@@ -1,7 +1,7 @@
-//! Removes what is obsolete, in small steps, away from the tasks that answer.
+//! Removes obsolete rows in the background, in small steps, so that the tasks that answer requests are not delayed.
 //!
 //! No reader looks for these rows any more: they are purged, or nothing points to them. After a crash the next start
-//! hands them over again.
+//! asks for their removal again.
 
 use std::io;
 use std::sync::Arc;
@@ -12,10 +12,10 @@ use tokio::sync::mpsc;
 use crate::blocking::{on_blocking_thread, run_blocking};
 use crate::disk::{Disk, KeyRange, Table, read_page};
 
-/// Rows that are removed before others get their turn.
+/// How many rows are removed in one step. Readers and other tasks can run between two steps.
 const STEP_ROWS: usize = 32;
 
-/// Takes what is to be removed. Clones share one task, which ends with the last of them.
+/// Queues rows for removal. All clones share one task, which ends when the last clone is dropped.
 #[derive(Clone)]
 pub(super) struct Sweeper {
     // Unbounded, because each item stands for a whole purge or snapshot: there are few.
@@ -42,12 +42,12 @@ impl Sweeper {
         self.sweeps.is_closed()
     }
 
-    /// Holds off removals of log entries, so that an entry of several rows is read whole.
+    /// Blocks removals of log entries while the guard lives, so that an entry of several rows is read completely.
     pub(super) fn hold_off(&self) -> RwLockReadGuard<'_, ()> {
         self.removal.try_read().unwrap_or_else(|| run_blocking(|| self.removal.read()))
     }
 
-    /// Waits for readers of log entries, and holds them off.
+    /// Waits for the current readers of log entries, and blocks new ones while the guard lives.
     pub(super) fn removing(&self) -> RwLockWriteGuard<'_, ()> {
         self.removal.write()
     }
@@ -123,7 +123,7 @@ mod tests {
         sweeper.remove(Table::Log, key(0)..=key(3 * STEP_ROWS));
         sweeper.remove(Table::Log, key(all - 2)..=key(all - 2));
         sweeper.remove(Table::Chunk, key(5)..=key(5 + STEP_ROWS));
-        // It ends what it was given before.
+        // The task still finishes the removals that are queued.
         drop(sweeper);
         let log: Vec<_> = (3 * STEP_ROWS + 1..all).filter(|row| *row != all - 2).map(key).collect();
         let chunks: Vec<_> = (0..5).chain(6 + STEP_ROWS..all).map(key).collect();

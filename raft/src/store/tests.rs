@@ -1,4 +1,4 @@
-//! Tests of the store as a whole; each file says of what.
+//! Tests of the store as a whole. Each file says what it covers.
 
 // Seeds and counts belong into a test's output.
 #![allow(clippy::print_stdout)]

@@ -11,7 +11,7 @@ use crate::membership::take_over;
 async fn each_command_of_a_batch_gets_its_own_outcome() {
     let (_cluster, nodes) = Cluster::of([1, 2, 3]).simulated().await;
     let lead = leader(&nodes).await;
-    // They are more than one batch holds, and more than may wait for the next.
+    // These are more commands than one batch and the queue for the next batch can hold.
     let words: Vec<String> = (0..600).map(|number| format!("word {number}")).collect();
     let outcomes = join_all(words.iter().map(|word| lead.propose(word))).await;
     let applied = lead.words().words;

@@ -104,7 +104,7 @@ impl Node {
         until_seen(&format!("it reads {wanted:?}"), read, |values| values == wanted).await;
     }
 
-    /// Stops the replica, which then lets go of its port and its disk.
+    /// Stops the replica, which then releases its port and its disk.
     pub(crate) async fn stop(self) {
         self.replica.shutdown().await;
     }
@@ -150,7 +150,7 @@ impl Cluster {
         cluster
     }
 
-    /// The same with election timeouts of 2 to 3 s, so that a stall of the machine costs no leader.
+    /// Like `of`, but with election timeouts of 2 to 3 s, so that a stall of the machine causes no election.
     pub(crate) fn patient(ids: impl IntoIterator<Item = NodeId>) -> Cluster {
         let mut cluster = Cluster::of(ids);
         cluster.common.election_timeout_min = PATIENT_ELECTION_MIN;

@@ -69,7 +69,7 @@ async fn with_tls_a_killed_leader_is_replaced_at_once_too() {
         let mut cluster = Cluster::patient([1, 2, 3]);
         cluster.security = security;
         let (_cluster, mut nodes) = cluster.simulated().await;
-        // What is still on its way when a leader dies may let it be heard once more.
+        // Messages that are still in flight when the leader dies could make it seem alive. So they must arrive first.
         until_all_read(&nodes, &["before"]).await;
         let dead = take_leader(&mut nodes).await;
         let killed = Instant::now();
@@ -102,7 +102,7 @@ async fn a_silent_connection_is_closed_although_calls_keep_coming() {
     .await;
 }
 
-/// Its connections are reset, and the leader's port refuses new ones, as when a firewall separates the two.
+/// The follower's connections are reset, and the leader's port refuses new ones, as when a firewall separates the two.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_follower_that_is_refused_replaces_nobody() {
     let (cluster, nodes) = Cluster::patient([1, 2, 3]).with_networks().await;
@@ -131,7 +131,7 @@ async fn one_follower_that_is_refused_replaces_nobody() {
     assert!(is_same_term || cut.elapsed() > PATIENT_ELECTION_MIN / 2);
 }
 
-/// The leader's heartbeats still arrive, so "no leader is known" would send an operator the wrong way.
+/// The leader's heartbeats still arrive, so "no leader is known" would mislead an operator.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_that_cannot_connect_to_the_leader_says_so_to_its_readers() {
     let (cluster, nodes) = Cluster::patient([1, 2, 3]).with_networks().await;

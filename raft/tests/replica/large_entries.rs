@@ -1,4 +1,4 @@
-//! Commands that take long to write or to apply cost no leader and hold up no read.
+//! Commands that take long to write or to apply cause no election and delay no read.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use crate::cluster::{Cluster, leader, soon, until, until_all_read};
 use crate::machine::{LONG, URGENT};
 
 const ENTRY_BYTES: usize = 16 << 20;
-/// How long the replicas take silence for the sync of such an entry.
+/// For this long, the replicas assume that a silent peer is still syncing an entry of `ENTRY_BYTES`.
 const ENTRY_TIME: Duration = Duration::from_millis(4_500);
 
 fn block_disks(cluster: &Cluster, blocks: bool) {
@@ -102,7 +102,7 @@ async fn the_largest_command_is_replicated_and_a_larger_one_is_refused() {
     leader(&nodes).await.propose(word(COMMAND_BYTES_MAX)).await.expect("it fits");
 }
 
-/// Each is larger than what the sockets can buffer.
+/// Both the call and the answer are larger than what the sockets can buffer.
 #[tokio::test]
 async fn a_large_call_and_a_large_answer_do_not_block_each_other() {
     let (_cluster, nodes) = Cluster::patient([1, 2]).simulated().await;

@@ -155,7 +155,7 @@ async fn a_replica_whose_addition_is_not_committed_yet_does_not_say_that_it_was_
     assert!(matches!(call, Err(CallError::NotSent(_))), "{call:?}");
 }
 
-/// After a power cut, a replica that was just added knows only memberships from before that.
+/// After a power cut, a replica that was just added knows only memberships from before its addition.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_new_member_does_not_take_itself_for_removed_after_a_power_cut() {
     let (cluster, nodes) = Cluster::of([1, 2, 3]).started().await;
@@ -172,9 +172,9 @@ async fn a_new_member_does_not_take_itself_for_removed_after_a_power_cut() {
     let mut identity = identity_on(&disk);
     let lead = leader(&nodes).await.replica.clone();
     let added = tokio::spawn(async move { lead.add_learner(4, address, soon()).await });
-    // There is a power cut after each change of the identity on the disk: of its cluster, of the membership that
-    // contains it, and last, at the end of the row, of the highest number that it knows. The power cut also loses the
-    // last mark of how far the log is committed.
+    // The power is cut after each change of the identity on the disk: first `home` changes, then `held_at`, and last
+    // `highest_node_id`, which is at the end of the row. Each power cut also loses the last mark, which says how far
+    // the log is committed.
     while !identity.as_ref().is_some_and(|identity| identity.ends_with(&4_u64.to_le_bytes())) {
         until("the identity changes", || identity_on(&disk) != identity).await;
         identity = identity_on(&disk);

@@ -16,7 +16,7 @@ const CHUNK_BYTES: usize = 16 * 1024;
 /// How much time a narrow link makes up for. Otherwise each late wake-up of its task would make it narrower.
 const CATCH_UP: Duration = Duration::from_millis(100);
 
-/// What is wrong with the way to an address.
+/// A fault on the network path to an address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Trouble {
     /// Nothing arrives, and neither end learns of it.
@@ -103,7 +103,7 @@ impl Network for TestNetwork {
             let (network, address) = (self.clone(), address.to_owned());
             tokio::spawn(async move {
                 let mut troubles = network.troubles.subscribe();
-                // The first of them that ends drops the connection with this task.
+                // As soon as one branch ends, this task ends and drops the connection.
                 tokio::select! {
                     _ = network.carry(&address, from_near, to_peer) => {}
                     _ = network.carry(&address, from_peer, to_near) => {}

@@ -32,7 +32,7 @@ async fn a_leader_without_a_quorum_says_so_and_neither_reads_nor_writes() {
     let lead = take_leader(&mut nodes).await;
     let silent: Vec<u64> = nodes.iter().map(Node::id).collect();
     for node in nodes {
-        // All at once: the last one would lead otherwise.
+        // The followers are stopped at the same time. Otherwise the last one would become the leader.
         tokio::spawn(node.stop());
     }
     let no_quorum = Trouble::NoQuorum { silent: silent.clone(), voters: 3 };

@@ -36,7 +36,7 @@ async fn started(one_way: Duration) -> (Cluster, Vec<Node>) {
 async fn a_leader_keeps_its_leadership_over_sixty_milliseconds_there_and_back() {
     let _alone = ALONE.lock().await;
     let (_cluster, nodes) = started(Duration::from_millis(30)).await;
-    // A stall of the machine may cost one leader. A fault of the replicas would cost each of them.
+    // This is retried, because a stall of the machine may depose one leader. A bug would depose every leader.
     wait::until("a leader stays, and acknowledges each write", || async {
         let lead = leader(&nodes).await;
         let term = lead.replica.status().term;
@@ -78,7 +78,7 @@ async fn replicas_that_are_too_far_apart_say_which_settings_fit() {
     }
 }
 
-/// An append that takes longer than any election timeout must not be given up: sent again, it would never arrive.
+/// An append that takes longer than any election timeout must not time out, because each retry would time out too.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_big_entry_has_the_time_that_a_narrow_network_takes() {
     let _alone = ALONE.lock().await;

@@ -27,7 +27,7 @@ use crate::machine::{WordMachine, Words};
 const DEADLINE: Duration = Duration::from_secs(20);
 const CUTS: u64 = 60;
 const ACKNOWLEDGEMENTS: u64 = 120;
-/// The watched process reads no variable, because it leaves nothing out.
+/// `failures` needs an environment variable. The watched process ignores this one, because it leaves out no sync.
 const NOTHING_LEFT_OUT: (&str, &str) = ("SIGNPOST_POWER_CUT_WITHOUT", "");
 
 /// The row of this number. Now and then it is large, so that the log gets to further segments.

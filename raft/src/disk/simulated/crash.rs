@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use crate::disk::Table;
 
-/// What happens at a crash to the writes that were not synchronised. The first four keep the
-/// contract of [`Disk`], or break it in the way checksums must notice; the last breaks its order.
+/// What happens at a crash to the writes that were not synchronised. The first three kinds keep the contract of
+/// [`Disk`]. `Torn` breaks it in a way that checksums must detect, and `Reordered` breaks the order of writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Loss {
     /// All are lost.
@@ -16,7 +16,7 @@ pub enum Loss {
     Prefix,
     /// All are kept, but the last value is cut short.
     Torn,
-    /// Some are kept, whichever the seed says, regardless of their order.
+    /// A random subset is kept, regardless of the order of the writes.
     Reordered,
 }
 

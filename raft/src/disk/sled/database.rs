@@ -7,10 +7,9 @@ use std::path::Path;
 use super::ChangedRows;
 use crate::disk::{Table, VALUE_BYTES_MAX};
 
-/// The unit in which sled writes. A page that has more than a quarter of it would go into a file of
-/// its own, which sled never synchronises, and whose failed write leaves sled's log waiting for
-/// ever. A leaf splits above 16 rows and takes in siblings of at most 3, so with two dozen of the
-/// largest rows it stays below.
+/// The unit in which sled writes. A page larger than a quarter of a segment would go into a separate file. sled never
+/// syncs such a file, and if writing it fails, sled's log waits for ever. A leaf splits above 16 rows, and merges with
+/// siblings of at most 3 rows. So it is enough that 24 of the largest rows stay below a quarter of a segment.
 const SEGMENT_BYTES: usize = 2 * 1024 * 1024;
 const _: () = assert!(24 * (VALUE_BYTES_MAX + 256) < SEGMENT_BYTES / 4);
 
@@ -24,8 +23,8 @@ pub(super) struct Sled {
     pub(super) database: sled::Db,
     /// The tables, by their numbers.
     trees: [sled::Tree; Table::ALL.len()],
-    /// sled's data file, opened a second time for `fdatasync`; absent in the test that shows what
-    /// happens without.
+    /// sled's data file, opened a second time for `fdatasync`. It is `None` in the tests that show what
+    /// happens without that sync.
     data: Option<File>,
 }
 
@@ -36,7 +35,7 @@ impl Sled {
         let _pinned = sled::pin();
         let database = sled::Config::new()
             .path(dir)
-            // sled panics with less.
+            // sled panics with a smaller cache.
             .cache_capacity(cache_bytes.max(256))
             .mode(sled::Mode::HighThroughput)
             .segment_size(SEGMENT_BYTES)
@@ -69,14 +68,14 @@ impl Sled {
 
     /// Changes rows, and returns when all are durable.
     ///
-    /// What sled has written counts as durable to sled, but until the next `fdatasync` a power cut can undo any part of
-    /// it. Two things must not happen before:
+    /// sled treats what it has written as durable, but until the next `fdatasync` a power cut can undo any part of it.
+    /// Two things must not happen before that sync:
     /// - sled reuses a segment whose data it has moved: both copies could be lost. sled frees no
     ///   segment while an earlier pin is held. So this thread holds one from the first change to the sync.
-    /// - A new segment says that the one before is complete: after a power cut sled would believe that, and read what is
-    ///   not there. So a step is so small that sled begins one new segment at most.
+    /// - A new segment says that the previous one is complete: after a power cut sled would believe that, and read data
+    ///   that was lost. So each step between two syncs is so small that sled begins one new segment at most.
     pub(super) fn change_durably(&self, changes: &ChangedRows) -> sled::Result<()> {
-        // Most log entries are purged before they come here. Their removals would fill step after step with nothing.
+        // Most log entries are purged before they reach sled. Their removals are skipped: they would cause useless syncs.
         let changes = changes.iter().filter(|((table, key), value)| {
             value.is_some() || self.tree(*table).contains_key(key).unwrap_or(true)
         });

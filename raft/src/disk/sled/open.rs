@@ -17,8 +17,8 @@ use crate::planted;
 /// are purged before they reach sled. A file of the write-ahead log must be able to hold five times this size.
 const FLUSH_BYTES: u64 = 12 * 1024 * 1024;
 const FLUSH_BYTES_MIN: u64 = 1024 * 1024;
-/// How long opening waits for the directory's lock. A process that was killed holds it until the system has cleared it
-/// away, and sled's threads hold it for a moment after a disk was dropped.
+/// How long opening waits for the directory's lock. A killed process holds the lock until the kernel has cleaned up
+/// after it, and sled's threads hold the lock for a moment after a disk was dropped.
 pub(super) const LOCK_WAIT: Duration = Duration::from_secs(2);
 const LOOK_INTERVAL: Duration = Duration::from_millis(5);
 
@@ -35,17 +35,17 @@ pub struct SledOptions {
     /// Synchronises sled's data file, before the log is written over.
     pub sled: bool,
     /// Bytes of the write-ahead log after which its rows are flushed into sled. Writers wait for sled when
-    /// the log has four times as many, and the flush before is still going on.
+    /// the log has four times as many bytes, and the previous flush is still running.
     pub flush_bytes: u64,
 }
 
 impl SledDisk {
     /// Opens the directory, which is created if need be. `cache_bytes` bounds sled's page cache; with less than 32 MiB, rows
     /// also go into sled sooner.
-    /// Blocks for as long as sled recovers, and for up to two seconds while another has the directory.
+    /// Blocks for as long as sled recovers, and for up to two seconds while the directory is locked.
     ///
     /// # Errors
-    /// When another process has it open, when it is damaged, and when the system refuses. The
+    /// When another process has the directory open, when it is damaged, and after an I/O error. The
     /// error says what to do.
     pub fn open(dir: &Path, cache_bytes: u64) -> Result<SledDisk, DiskOpenError> {
         let flush_bytes = (cache_bytes / 8 * 3).clamp(FLUSH_BYTES_MIN, FLUSH_BYTES);
@@ -75,8 +75,8 @@ impl SledDisk {
             return Err(DiskOpenError::InUse { dir: dir.to_owned() });
         }
         let mark = MarkFile::open(&dir.join(MARK_FILE)).map_err(|error| open_error(dir, error))?;
-        // On a thread of its own: sled panics on some damage, and a panic must not pass for a crash
-        // of the replica.
+        // sled is opened on a separate thread, because it panics on some damaged data. Such a panic must be
+        // reported as damage, not as a crash of the replica.
         let opening = std::thread::Builder::new().name("sled-open".to_owned()).spawn({
             let dir = dir.to_owned();
             move || SledDiskRows::open(&dir, cache_bytes, options)
@@ -127,7 +127,7 @@ fn sync_directory(dir: &Path) -> io::Result<()> {
     let device = dir.metadata()?.dev();
     for above in dir.canonicalize()?.ancestors() {
         match File::open(above) {
-            // This process has not made a directory that it may not read, nor any above it.
+            // This process cannot have created an unreadable directory or its parents, so they need no sync.
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => break,
             Ok(opened) if opened.metadata()?.dev() != device => break,
             opened => opened?.sync_all()?,
@@ -169,7 +169,7 @@ pub enum DiskOpenError {
     Io {
         /// The data directory.
         dir: PathBuf,
-        /// What it said.
+        /// The operating system's error.
         source: io::Error,
     },
 }
@@ -222,9 +222,9 @@ fn clear_leftovers(dir: &Path, wait: Duration) -> io::Result<bool> {
         }
     }
     sync_and_evict(&data)?;
-    // sled takes a failed read for a torn write, and erases what follows. After this it reads from the page cache.
+    // sled mistakes a failed read for a torn write, and erases what follows. So the file is read into the page cache first.
     io::copy(&mut &data, &mut io::sink())?;
-    // Closing would not do: a child that another thread is starting shares the file, and so the lock, for a moment.
+    // Closing is not enough: a child process that another thread is starting shares the file and its lock for a moment.
     flock(&data, FlockOperation::Unlock)?;
     Ok(true)
 }

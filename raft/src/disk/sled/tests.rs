@@ -28,14 +28,14 @@ async fn what_was_synced_is_there_after_opening_again() {
     assert!(disk.size_bytes() > 0);
 }
 
-/// The rows as they must be, in two of the tables, and numbers from a seed.
+/// The expected rows of two of the tables, and the source of random changes and reads.
 struct Model {
     tables: [BTreeMap<Vec<u8>, Vec<u8>>; 2],
     random: Random,
 }
 
 impl Model {
-    /// A table and a key of it.
+    /// Picks a random table and key.
     fn place(&mut self) -> (usize, Vec<u8>) {
         let table = usize::from(self.random.one_in(4));
         (table, self.random.below(400_u64).to_be_bytes().to_vec())
@@ -113,7 +113,7 @@ async fn a_second_opening_is_refused_with_the_way_out() {
 fn an_opening_waits_for_a_lock_that_outlives_its_disk() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let disk = SledDisk::open(dir.path(), CACHE_BYTES).expect("opens");
-    // As one of sled's threads would.
+    // This clone keeps the directory locked, as one of sled's threads would.
     let lingering = disk.rows.sled.database.clone();
     drop(disk);
     std::thread::scope(|scope| {
@@ -148,16 +148,16 @@ fn no_page_of_the_largest_rows_leaves_the_synchronised_file() {
     let sled = &disk.rows.sled;
     let put = |number| sled.change(Table::Log, &key(number), Some(&value)).expect("written");
     let remove = |number| sled.change(Table::Log, &key(number), None).expect("removed");
-    // Appended and swept from the left, as a log is.
+    // Rows are appended, and removed from the front, as in a log.
     (0..200).for_each(put);
     (0..190).for_each(remove);
-    // Thinned to what makes leaves merge, from either side, and filled up again.
+    // Most rows are removed, which makes sled merge leaves, and are put again: first ascending, then descending.
     (1_000..1_400).for_each(put);
     (1_000..1_400).filter(|number| number % 6 != 0).for_each(remove);
     (1_000..1_400).for_each(put);
     (1_000..1_400).rev().filter(|number| number % 5 != 0).for_each(remove);
     (1_000..1_400).rev().for_each(put);
-    // All over the place (a full period of a linear congruence).
+    // The keys come in a scattered order (a full period of a linear congruence).
     (0..400).map(|step| 2_000 + step * 1_201 % 400).for_each(put);
     (0..400).map(|step| 2_000 + step * 747 % 400).filter(|n| n % 8 != 0).for_each(remove);
     (0..400).map(|step| 2_000 + step * 1_201 % 400).for_each(put);

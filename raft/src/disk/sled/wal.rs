@@ -31,7 +31,7 @@ const FILE_BYTES_MAX: u64 = 64 * 1024 * 1024;
 /// A file grows by whole steps, which are filled with zeros. A sync takes about twice as long when the file has grown,
 /// because the file system must then write its own records, too.
 const GROWTH_BYTES: u64 = 64 * 1024;
-/// The buffers for changes and records are used again, up to this size. If each piece of a snapshot had new ones, the
+/// The buffers for changes and records are reused, up to this size. If each piece of a snapshot had new ones, the
 /// allocator would keep megabytes of freed memory.
 const BUFFER_BYTES_MAX: usize = 512 * 1024;
 const HEADER_BYTES: usize = 24;
@@ -68,7 +68,7 @@ impl Wal {
     ///
     /// # Errors
     /// `InvalidData` when a generation has lost its end, or a record is not what was written;
-    /// otherwise what the system says.
+    /// otherwise the operating system's error.
     pub(super) fn open(dir: &Path, fdatasync: bool) -> io::Result<(Wal, Vec<Change>)> {
         let open = |name| {
             let path = dir.join(name);
@@ -106,7 +106,7 @@ impl Wal {
         Ok((wal, changes))
     }
 
-    /// Empties both files of what they held at the opening, unless that has been done.
+    /// Empties both files after their records were replayed into sled. Only the first successful call does anything.
     pub(super) fn clear_replayed(&mut self) -> io::Result<()> {
         if self.cleared {
             return Ok(());
@@ -253,7 +253,7 @@ impl Generation {
         Ok(found)
     }
 
-    /// Whether nothing is missing between this one and the next.
+    /// Whether this generation is complete, and `next` follows it without a gap.
     fn is_before(&self, next: &Generation) -> bool {
         self.has_ended && (self.generation + 1, self.end) == (next.generation, next.first)
     }

@@ -19,7 +19,7 @@ impl RaftLog {
     ///
     /// # Errors
     /// `InvalidData` when a record is damaged, the log has a hole, or something is missing that was
-    /// acknowledged; what the disk says otherwise.
+    /// acknowledged; otherwise the disk's error.
     pub(in crate::store) fn open(disk: Arc<FailStopDisk>) -> io::Result<RaftLog> {
         let mark = Mark::get(&*disk)?;
         let purged = get_meta::<DiskLogId>(&*disk, Meta::Purged)?.map(LogId::from);
@@ -42,7 +42,7 @@ impl RaftLog {
         Ok(RaftLog { disk, contents: contents.into(), writing, large_entries, syncs })
     }
 
-    /// Checks that the snapshot covers all purged entries, and that it or the log has the last committed one.
+    /// Checks that the snapshot covers all purged entries, and that the last committed entry is in the snapshot or the log.
     ///
     /// # Errors
     /// `InvalidData` when an entry is missing.

@@ -1,5 +1,5 @@
 //! The last entries of the log, kept in memory: replication and apply read what was just appended.
-//! Of the entries before them only the sizes are kept.
+//! For older entries, only the sizes are kept.
 
 use std::collections::VecDeque;
 

@@ -1,5 +1,5 @@
-//! Damage in the disk's files, near their ends above all: it is taken for a write that a crash has
-//! cut short, and what was acknowledged is dropped. The mark notices.
+//! Damage in the disk's files, especially near their ends. sled and the write-ahead log mistake it for
+//! a torn write, and drop acknowledged data. The mark must detect that.
 
 use std::fs;
 
@@ -12,10 +12,10 @@ use crate::disk::sled::SledDisk;
 use crate::types::{Entry, Vote};
 
 const CACHE_BYTES: u64 = 16 << 20;
-/// How much a sector, or a drive's larger unit, takes with it.
+/// The sizes of the damage: one byte, a sector, and a drive's larger unit.
 const DAMAGED_BYTES: [usize; 3] = [1, 512, 4096];
 
-/// sled's file, and the write-ahead log's that a new disk begins with.
+/// sled's data file, the first file of the write-ahead log, and the file of the mark.
 const SLED: &str = "db";
 const WAL: &str = "wal-0";
 const MARK: &str = "synced";
@@ -23,14 +23,14 @@ const MARK: &str = "synced";
 /// What a closed store has acknowledged.
 struct Acknowledged {
     dir: TempDir,
-    /// The file that holds it, and its content.
+    /// The name of the file that holds the acknowledged data. `data` is that file's content.
     file: &'static str,
     data: Vec<u8>,
     vote: Vote,
     entries: Vec<Entry>,
 }
 
-/// A store that was written, stopped and left in good order, with all of it in one file.
+/// A store that was written and closed cleanly. `file` holds all its data.
 async fn closed(file: &'static str, entries: u64, entry_bytes: usize) -> Acknowledged {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let disk = SledDisk::open(dir.path(), CACHE_BYTES).expect("opens");
@@ -85,21 +85,21 @@ async fn found(acknowledged: &Acknowledged, data: &[u8], with_mark: bool) -> Res
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_damage_to_the_file_makes_a_replica_forget() {
-    // Where all lies in the file's last segment, any damage cuts off what comes behind it.
+    // When all data is in the file's last segment, any damage cuts off the data after it.
     let (refused, forgotten) = damage_all_over(&closed(SLED, 200, 300).await, 90).await;
     assert!(refused > 45, "only {refused} were noticed");
     assert!(forgotten > 5, "the mark would not be missed: {forgotten}");
-    // Over several segments it may lie in what is obsolete, or where sled itself refuses it.
+    // With several segments, the damage may hit obsolete data, or a place where sled itself detects it.
     let (refused, _) = damage_all_over(&closed(SLED, 400, 12_000).await, 45).await;
     assert!(refused > 0, "none was noticed");
-    // All of the write-ahead log counts, until it is cleared.
+    // Every byte of the write-ahead log is needed until the log is cleared.
     let (refused, forgotten) = damage_all_over(&closed(WAL, 200, 300).await, 90).await;
     assert!(refused == 90, "only {refused} were noticed");
     assert!(forgotten > 5, "the mark would not be missed: {forgotten}");
 }
 
-/// Damages one place after the other; returns how often that was noticed, and how often it would
-/// have been forgotten without the mark.
+/// Damages one place after the other. Returns how often the store refused to open, and how often it
+/// silently lost data without the mark, which is tried at every fourth place.
 async fn damage_all_over(acknowledged: &Acknowledged, places: usize) -> (usize, usize) {
     assert_eq!(found(acknowledged, &acknowledged.data, true).await, Ok(Found::Whole));
     let used = 1 + acknowledged.data.iter().rposition(|byte| *byte != 0).expect("it was written");

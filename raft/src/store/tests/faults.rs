@@ -85,7 +85,7 @@ async fn fails_cleanly(fault: impl FnOnce(&SimulatedDisk), loss: Loss, context: 
     let Err(error) = script.run(OPERATIONS).await else { return false };
     assert_ne!(error.kind(), io::ErrorKind::InvalidData, "{context}: {error}");
     assert!(script.store.failure().is_some(), "{context}: the failure is not remembered");
-    // The fault is over; but what a disk has failed to write, it has failed to write.
+    // The store must refuse writes even after the fault has ended.
     disk.set_capacity_bytes(None);
     let mut log = script.store.log.clone();
     let vote = Vote::new(1_000_000, 1);

@@ -1,4 +1,4 @@
-//! The log beyond what openraft's suite looks at.
+//! Behaviour of the log that openraft's test suite does not cover.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -56,7 +56,7 @@ async fn entries_of_any_size_come_back_from_tail_and_disk() {
 
 #[tokio::test(start_paused = true)]
 async fn reads_that_span_disk_and_tail_have_no_hole_and_bounded_steps() {
-    // More than the tail holds, by count. It keeps a whole batch until the next one comes.
+    // These are more entries than the tail holds. The tail keeps a whole batch until the next batch is appended.
     let count = 10_000;
     let (disk, mut store) = holding(entries(0..count - 1, 300)).await;
     append(&mut store.log, entries(count - 1..count, 300)).await.expect("appended");
@@ -105,7 +105,7 @@ async fn what_would_break_the_log_is_refused() {
         assert!(store.log.save_vote(&wrong).await.is_err(), "{why}");
         assert_eq!(store.log.read_vote().await.expect("read"), Some(Vote::new(5, 1)));
     }
-    // To follow the leader that the others have elected in that term is no second vote.
+    // Following the leader that the others have elected in that term is not a second vote.
     store.log.save_vote(&Vote::new_committed(5, 2)).await.expect("saved");
 
     store.log.save_committed(Some(log_id(2, 1))).await.expect("saved");
@@ -148,7 +148,7 @@ async fn the_committed_index_becomes_durable_soon_without_anybody_waiting() {
     assert_eq!(disk.syncs(), syncs, "it does not wait for a sync");
     tokio::time::sleep(Duration::from_millis(250)).await;
     assert_eq!(disk.syncs(), syncs + 1, "one sync for all of them");
-    // This loss leaves the oldest mark that it may.
+    // `Loss::Kept` leaves only the last synced mark.
     let mut found = toy::open(disk.crash(Loss::Kept)).await.expect("opens");
     assert_eq!(found.log.read_committed().await.expect("read"), Some(log_id(1, 4)));
 }
@@ -234,7 +234,7 @@ async fn what_one_sync_makes_durable_is_one_row_and_can_be_cut_in_its_midst() {
     append(&mut store.log, written[4..].to_vec()).await.expect("appended again");
     assert_eq!(found_on(disk.image()).await, written);
 
-    // A purge in the midst of a row keeps the row, until what is left in it is purged as well.
+    // A purge that ends inside a row keeps the row, until its other entries are purged too.
     store.log.purge(log_id(1, 9)).await.expect("purged");
     assert_eq!(toy::read_all(&store.log).await.expect("read"), written[10..]);
     store.log.purge(log_id(1, 19)).await.expect("purged");

@@ -42,7 +42,7 @@ pub(super) struct Script {
     term: u64,
     /// What the store holds when the running operation is acknowledged.
     attempted: Held,
-    /// After how many steps of the disk which state was acknowledged.
+    /// Each acknowledged state, with the number of steps that the disk had recorded by then.
     pub(super) acknowledgements: Vec<(usize, Held)>,
 }
 
@@ -85,7 +85,7 @@ impl Script {
         script
     }
 
-    /// Performs one operation, whichever the seed says.
+    /// Performs one random operation.
     async fn step(&mut self) -> io::Result<()> {
         match self.chance.below(20) {
             0..=9 => {
@@ -108,7 +108,7 @@ impl Script {
     }
 
     fn new_entry(&mut self, index: Index) -> Entry {
-        // Every tenth takes several rows.
+        // About one entry in ten takes several rows.
         let bytes = if self.chance.one_in(10) { 20_000 + self.chance.below(90_000) } else { 20 };
         toy::entry(self.term, index, bytes)
     }
@@ -179,7 +179,7 @@ impl Script {
         Ok(())
     }
 
-    /// Takes over a snapshot that another replica has built, ahead of this log.
+    /// Installs another replica's snapshot, which reaches beyond the end of this log.
     async fn install(&mut self) -> io::Result<()> {
         let index = self.attempted.last() + 1 + self.chance.below(5);
         let other = toy::open(SimulatedDisk::new(index)).await?;
@@ -194,7 +194,7 @@ impl Script {
         self.purge_upto(last).await
     }
 
-    /// What was acknowledged before the first `steps` steps were over, and what comes next.
+    /// The last state that was acknowledged within the first `steps` steps, and the state that was attempted next.
     pub(super) fn around(&self, steps: usize) -> (&Held, &Held) {
         let after = self.acknowledgements.partition_point(|(at, _)| *at <= steps);
         let before = &self.acknowledgements[after - 1].1;
@@ -203,7 +203,7 @@ impl Script {
     }
 }
 
-/// Opens what a crash has left and tells what is there, tables of the snapshot included.
+/// Opens a disk after a crash. Returns the store and its contents, including the digest of the snapshot's tables.
 pub(super) async fn reopen(disk: SimulatedDisk) -> io::Result<(Store, Held)> {
     let store = toy::open(disk).await?;
     let (mut machine, _) = toy::machine(&store);

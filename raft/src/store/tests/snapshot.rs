@@ -151,7 +151,7 @@ async fn an_old_snapshot_stays_for_its_readers_and_goes_with_the_last() {
         read.chunk(number).expect("still there");
     }
     assert_eq!(count_rows(&disk, Table::Chunk), 2 * chunks);
-    // A crash now leaves the old one behind, and one that is not finished.
+    // A crash now leaves the old snapshot and an unfinished one on the disk.
     let mut unfinished = store.snapshots.begin();
     unfinished.put(b"chunk").expect("written");
     let crashed = disk.image();

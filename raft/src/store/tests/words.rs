@@ -8,17 +8,17 @@ use parking_lot::Mutex;
 use signpost_raft::codec;
 use signpost_raft::machine::{Classifier, CommandClass, Index, Machine, Section, SectionIter};
 
-/// The machine panics when it is to apply this.
+/// The machine panics when it applies this word.
 pub(crate) const PANIC: &str = "panic";
 
 /// The machine says that these take long to apply.
 pub(crate) const LONG: &str = "long";
 pub(crate) const URGENT: &str = "urgent";
 
-/// Publishing this takes so long that an answer given first would be seen first.
+/// Publishing this word is slow, so that a test notices an answer that is sent before the publication.
 pub(crate) const SLOW: &str = "slow";
 
-/// What readers see: every word with the log index that brought it, and how far is applied.
+/// What readers see: every word with the index of its log entry, and the last applied index.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Words {
     pub(crate) words: BTreeMap<Index, String>,

@@ -76,7 +76,7 @@ fn a_torn_record_over_a_generation_that_is_in_sled_is_ignored() {
     let former = std::fs::read(&path).expect("read");
     append(&mut wal, &["a longer record", "than any of the former ones"]);
     let written = std::fs::read(&path).expect("read");
-    // Its beginning did not reach the disk, or its end did not.
+    // Either the beginning or the end of the new record did not reach the disk.
     for at in 1..wal.bytes() as usize {
         for (start, end) in [(&former, &written), (&written, &former)] {
             std::fs::write(&path, [&start[..at], &end[at..]].concat()).expect("torn");
@@ -108,7 +108,7 @@ fn a_record_cut_short_ends_the_last_generation_and_damages_an_earlier_one() {
     let error = Wal::open(dir.path(), true).expect_err("a hole");
     assert_eq!(error.kind(), io::ErrorKind::InvalidData);
     assert!(error.to_string().contains("breaks off before record"), "{error}");
-    // All of the earlier one gone: it may be in sled, and overwritten in part.
+    // An earlier generation that is missing as a whole is no damage: it may be in sled, and partly overwritten.
     std::fs::write(&path, b"").expect("emptied");
     assert_eq!(keys(&dir), ["c"]);
 }
@@ -162,7 +162,7 @@ async fn nothing_is_acknowledged_after_a_failed_write() {
     disk.put(Table::Log, b"before", b"1").expect("written");
     disk.sync().await.expect("synced");
 
-    // The record has to grow the file, as a write does that finds the disk full.
+    // These rows make the next record grow the file, like a write that fails on a full disk.
     for row in 0..8 {
         disk.put(Table::Chunk, &[row], &[7; VALUE_BYTES_MAX]).expect("in memory");
     }
