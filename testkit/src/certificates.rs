@@ -1,4 +1,4 @@
-//! An authority, and keys that it has certified.
+//! A certificate authority for tests, and keys that it has certified.
 
 use std::fs;
 use std::ops::Range;
@@ -38,7 +38,7 @@ impl TestAuthority {
         self.keys_for(names, SystemTime::now() - DAY..SystemTime::now() + DAY)
     }
 
-    /// The same with a certificate that is valid in this time.
+    /// Like `keys`, but the certificate is valid in this period.
     pub fn keys_for(&self, names: &[&str], valid: Range<SystemTime>) -> TlsKeys {
         let names = names.iter().map(|name| (*name).to_owned()).collect();
         let issued = self.authority.issue_for(names, valid).expect("names");

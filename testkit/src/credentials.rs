@@ -7,7 +7,7 @@ use ring::digest::{SHA256, digest};
 use signpost_client::types::{AccessMode, AccessRole, NewProof, PutAccessMode, PutCredential};
 use signpost_client::{CallError, Client};
 
-/// The token of those who write. `None` means that access is open.
+/// The token for writes. `None` means that access is open.
 pub static TOKEN: LazyLock<Option<&str>> = LazyLock::new(|| {
     let is_enforced = std::env::var_os("SIGNPOST_ACCESS").is_some_and(|mode| mode == "enforced");
     is_enforced.then_some("a-token-for-benchmarks-and-nothing-else")

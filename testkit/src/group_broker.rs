@@ -38,7 +38,7 @@ pub struct GroupBroker {
     _port: DropGuard,
 }
 
-/// Answers the notices of roles (1008).
+/// Answers the controller's notices of a new role (`NOTIFY_BROKER_ROLE_CHANGED`).
 #[derive(Default)]
 struct Notices {
     /// The master that the broker was last told of.
@@ -64,7 +64,7 @@ impl Notices {
 }
 
 impl GroupBroker {
-    /// One that listens on a port of this machine, and has told nobody yet.
+    /// A broker that listens on a local port, and has not contacted a controller yet.
     pub async fn new(name: &str, id: u64, controllers: &[SocketAddr]) -> Self {
         let notices = Arc::<Notices>::default();
         let told = Arc::clone(&notices);
@@ -112,7 +112,7 @@ impl GroupBroker {
         .await
     }
 
-    /// The same for a request about this broker that has no further fields.
+    /// Like `ask`, for a request about this broker that has no further fields.
     pub async fn call(&self, code: i32) -> RemotingCommand {
         self.ask(self.request(code, &[])).await
     }
@@ -141,7 +141,7 @@ impl GroupBroker {
             .with_body(serde_json::to_vec(&set).expect("JSON"))
     }
 
-    /// Its group as a controller has it (1004).
+    /// Asks a controller for the master and the in-sync set of this broker's group.
     pub async fn group(&self) -> (MasterHeader, InSyncSet) {
         let answer = self.call(request::CONTROLLER_GET_REPLICA_INFO).await;
         assert_eq!(answer.code, response::SUCCESS, "{answer:?}");
@@ -162,7 +162,7 @@ impl GroupBroker {
         .await;
     }
 
-    /// Sends heartbeats from now on, which say that its log is this long, and that it is dead after this long without one.
+    /// Sends heartbeats from now on. They report `max_offset`, and that the broker is dead after `timeout` without one.
     pub fn beat(&mut self, max_offset: i64, timeout: Duration) {
         self.fall_silent();
         let (offset, timeout) = (max_offset.to_string(), timeout.as_millis().to_string());
@@ -184,7 +184,7 @@ impl GroupBroker {
         }
     }
 
-    /// Waits until each controller has answered its present heartbeat. The usual ones get no answer.
+    /// Sends the current heartbeat to each controller, and waits for the answer. The periodic heartbeats are one-way.
     pub async fn until_heard(&self) {
         let heartbeat = self.heartbeat.as_ref().expect("it sends heartbeats");
         for to in self.controllers.iter().map(SocketAddr::to_string) {
@@ -197,7 +197,7 @@ impl GroupBroker {
         self.heartbeats = JoinSet::new();
     }
 
-    /// Registers its routes (103) under this id and master epoch. It has the topic of its name, and `shared`.
+    /// Registers its routes under this id and master epoch. It has two topics: one with the broker's name, and `shared`.
     pub async fn register_routes(&self, id: u64, master_epoch: i32) -> RemotingCommand {
         let mut stock = Stock::new(&self.name, &[&self.name, "shared"]).at(&self.address);
         stock.header.ha_server_addr = format!("ha-of-{}:1", self.id);

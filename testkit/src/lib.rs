@@ -2,14 +2,14 @@
 //!
 //! | module | holds |
 //! | --- | --- |
-//! | [`certificates`] | an authority, and keys that it has certified |
+//! | [`certificates`] | a certificate authority, and keys that it has certified |
 //! | [`credentials`] | enforces access control in the cluster of a benchmark |
 //! | [`group_broker`] | brokers that speak to a controller |
 //! | [`harness`] | runs the tests of a program that cannot have the usual harness |
 //! | [`logs`] | what a test's own thread logs |
 //! | [`memory`] | how much memory a piece of work takes |
 //! | [`name_cluster`] | a name cluster in memory, which fails as a test wants it to |
-//! | [`needs`] | tools and minutes that a test needs; without them it is skipped, in CI it fails |
+//! | [`needs`] | tools and time that a test needs; without them it is skipped, but in CI most missing tools fail it |
 //! | [`nonsense`] | requests that make no sense, and damaged bytes |
 //! | [`pipes`] | connections in memory: a listener, and the end that a test holds |
 //! | [`power_cut`] | what a disk holds after a power cut, replayed from a record of the system calls |

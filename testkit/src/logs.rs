@@ -9,22 +9,22 @@ use tracing::subscriber::DefaultGuard;
 pub struct Log(Arc<NamedTempFile>);
 
 impl Log {
-    /// The lines with this in them.
+    /// The lines that contain `part`.
     pub fn lines(&self, part: &str) -> Vec<String> {
         let log = std::fs::read_to_string(self.0.path()).expect("text");
         log.lines().filter(|line| line.contains(part)).map(str::to_owned).collect()
     }
 }
 
-/// What is logged on this thread, on which a test's runtime does everything, while the guard lives.
+/// Captures what this thread logs while the guard lives. A single-threaded test runtime runs all its tasks here.
 pub fn listen() -> (Log, DefaultGuard) {
     listen_at(tracing::Level::DEBUG)
 }
 
-/// The same with another most detailed level than `DEBUG`.
+/// Like `listen`, but captures up to this level instead of `DEBUG`.
 pub fn listen_at(level: tracing::Level) -> (Log, DefaultGuard) {
-    // While there is one subscriber only, tracing asks the thread that comes by first whether a line is of interest to
-    // anybody, and another test's thread has none. So there are always two.
+    // With only one subscriber, tracing lets the first thread that reaches a log statement decide whether it is enabled.
+    // That may be another test's thread, which has no subscriber. So a second subscriber always exists.
     static OTHER: OnceLock<tracing::Dispatch> = OnceLock::new();
     OTHER.get_or_init(|| tracing::Dispatch::new(tracing_subscriber::registry()));
     let file = Arc::new(NamedTempFile::new().expect("a temporary file"));

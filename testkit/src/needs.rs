@@ -1,5 +1,5 @@
-//! What some tests need beyond Rust and a C linker: tools, rights, and minutes. Whoever lacks one is told
-//! which tests were skipped and why. Where `CI` is set a tool that is missing is a failure, so that a
+//! What some tests need beyond Rust and a C linker: tools, privileges, and time. If one is missing, the output says
+//! which tests were skipped and why. If `CI` is set, a missing tool is a failure, so that a
 //! suite never vanishes unnoticed. [`Need`] names the exceptions.
 
 use std::io::Write as _;
@@ -11,13 +11,13 @@ const LONG: &str = "SIGNPOST_LONG_TESTS";
 /// Names the `signpost` program of the former release.
 const FORMER_PROGRAM: &str = "SIGNPOST_FORMER_PROGRAM";
 
-/// What suites beside stock RocketMQ need.
+/// What the suites that run stock RocketMQ need.
 pub const STOCK: &[Need] = &[Need::Minutes, Need::Java];
 
 /// What a test may need.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Need {
-    /// Minutes. `cargo test` has none to spare; `cargo long-tests` has.
+    /// Minutes of run time. `cargo test` skips such tests, and `cargo long-tests` runs them.
     Minutes,
     /// strace, and the right to trace a child.
     Strace,
@@ -34,7 +34,7 @@ pub enum Need {
 }
 
 impl Need {
-    /// Why it is not to be had here, if it is not.
+    /// Why this need is not met on this machine, or `None` if it is met.
     fn lacking(self) -> Option<&'static str> {
         let (commands, why): (&[&[&str]], _) = match self {
             Need::Minutes if is_long() => return None,
@@ -82,7 +82,7 @@ pub fn former_program() -> String {
     std::env::var(FORMER_PROGRAM).unwrap_or_default()
 }
 
-/// Whether the calling test has to be skipped; says so, and why.
+/// Whether the calling test has to be skipped. If so, this prints the reason.
 ///
 /// # Panics
 /// When `CI` is set and a tool is missing.
@@ -96,7 +96,7 @@ pub fn skipped(needs: &[Need]) -> bool {
     let thread = std::thread::current();
     let program = std::env::args().next().unwrap_or_default();
     let test = thread.name().filter(|name| *name != "main").unwrap_or(&program);
-    // Not by `eprintln!`: what that prints of a test that passes is never shown.
+    // `eprintln!` is not used, because the test harness hides its output when the test passes.
     let _ = writeln!(std::io::stderr(), "skipped {test}: {why}");
     true
 }

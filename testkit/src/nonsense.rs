@@ -4,12 +4,12 @@ use signpost_remoting::{HeaderKind, RemotingCommand};
 
 use crate::random::Random;
 
-/// What no field expects, whichever it is.
+/// Unusual values, which are tried in every field.
 const VALUES: [&str; 7] =
     ["", "0", "-1", "9223372036854775807", "99999999999999999999999", "true", "\0\u{1}\n\"\\é😀"];
 
-/// A request with one of these codes and some of these fields. `values` and `bodies` may come beside those that
-/// make no sense anywhere.
+/// A request with one of these codes and some of these fields. The field values and the body are picked from `values`
+/// and `bodies`, and from built-in nonsense.
 pub fn request(
     random: &mut Random,
     codes: &[i32],

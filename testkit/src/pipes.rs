@@ -64,7 +64,7 @@ impl Wire {
         self.send(answer).await;
     }
 
-    /// The next command, which must not come within this time.
+    /// Asserts that no command arrives within this time, and that the connection stays open.
     pub async fn receives_nothing_for(&mut self, time: Duration) {
         timeout(time, self.receive()).await.expect_err("nothing is to come");
     }

@@ -2,7 +2,7 @@
 
 pub use signpost_local::random::Random;
 
-/// The seed of tests that nobody has given another one.
+/// The default seed, used unless `SIGNPOST_SEED` is set.
 const SEED: u64 = 0x5EED_1234_ABCD_0001;
 
 /// What this environment variable says, usually a seed or how much to do.

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-/// Says what this runs on, so that figures are never without it.
+/// Prints the machine and its load, so that figures always come with that context.
 pub fn machine() {
     let cpuinfo = fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
     let model =
@@ -47,27 +47,27 @@ pub fn title(text: &str) {
     println!("\n{text}");
 }
 
-/// Figures of several lanes, round by round.
+/// The figures of each round, with one column for each *lane*: one of the variants that a benchmark compares.
 #[derive(Debug, Default)]
 pub struct Rounds {
     rows: Vec<Vec<f64>>,
 }
 
 impl Rounds {
-    /// None yet, of lanes with these names. They are shown as they come.
+    /// Prints the header of an empty table with these lanes.
     pub fn new(lanes: &[impl std::fmt::Display]) -> Self {
         let cells: Vec<String> = lanes.iter().map(|lane| format!("{lane:>26}")).collect();
         println!("  round {}", cells.join(""));
         Self::default()
     }
 
-    /// One figure for each lane.
+    /// Records and prints a round, which has one figure for each lane.
     pub fn add(&mut self, row: Vec<f64>) {
         println!("  {:>5} {}", self.rows.len() + 1, cells(&row));
         self.keep(row);
     }
 
-    /// The same, without showing them.
+    /// Records a round without printing it.
     pub fn keep(&mut self, row: Vec<f64>) {
         self.rows.push(row);
     }
@@ -92,7 +92,7 @@ impl Rounds {
         median(self.rows.iter().map(|row| row[lane] / row[of]))
     }
 
-    /// Shows that ratio as a figure without a goal.
+    /// Prints the `ratio` of two lanes as a figure without a goal.
     pub fn show_ratio(&self, what: &str, lane: usize, of: usize) {
         figure(what, format!("{:.2}", self.ratio(lane, of)));
     }
@@ -102,7 +102,7 @@ fn cells(row: &[f64]) -> String {
     row.iter().map(|figure| format!("{:>26}", number(*figure))).collect()
 }
 
-/// With as many decimals as its size calls for.
+/// Formats a figure. The larger it is, the fewer decimals it gets.
 fn number(figure: f64) -> String {
     match figure.abs() {
         _ if figure.is_nan() => "-".to_owned(),
@@ -130,12 +130,12 @@ fn judged(what: &str, figure: f64, sign: &str, goal: f64, met: bool) {
     println!("  {what}: {} (goal {sign} {}: {verdict})", number(figure), number(goal));
 }
 
-/// The value in the middle; 0 of none.
+/// Returns 0 if there are no values.
 pub fn median(values: impl IntoIterator<Item = f64>) -> f64 {
     percentile(values, 0.5)
 }
 
-/// The value that this share of all does not exceed; 0 of none.
+/// The nearest-rank percentile for a `share` from 0 to 1. Returns 0 if there are no values.
 pub fn percentile(values: impl IntoIterator<Item = f64>, share: f64) -> f64 {
     let mut values: Vec<f64> = values.into_iter().collect();
     values.sort_by(f64::total_cmp);

@@ -18,7 +18,7 @@ pub async fn answer_with(
     serve_at("127.0.0.1:0", Arc::new(answer)).await
 }
 
-/// The same for any address and handler.
+/// Like `answer_with`, for any address and handler.
 pub async fn serve_at(address: &str, handler: Arc<dyn Handler>) -> (String, DropGuard) {
     let port = TcpListener::bind(address).await.expect("a port");
     let (address, stop) = (port.local_addr().expect("it is bound"), CancellationToken::new());
@@ -35,7 +35,6 @@ pub fn frames<'a>(commands: impl IntoIterator<Item = &'a RemotingCommand>) -> By
     bytes
 }
 
-/// A request with these fields.
 pub fn command(code: i32, fields: &[(&str, &str)]) -> RemotingCommand {
     RemotingCommand::request(code).with_ext(fields.iter().copied().collect())
 }

@@ -21,7 +21,7 @@ pub struct Stock {
 }
 
 impl Stock {
-    /// The master of this name with these topics, of 4.9.8.
+    /// A master of RocketMQ 4.9.8 with this name and these topics.
     pub fn new(name: &str, topics: &[&str]) -> Self {
         let header = RegisterBrokerHeader {
             broker_name: name.into(),
@@ -50,7 +50,7 @@ impl Stock {
         self
     }
 
-    /// With one topic more, and so another data version.
+    /// Adds a topic, and so advances the data version.
     pub fn and(mut self, topic: &str) -> Self {
         self.body.topics.insert(topic.into(), TopicConfig::default());
         self.body.data_version.counter += 1;
@@ -62,7 +62,7 @@ impl Stock {
         self.registration_of(self.body.encode_json(self.version).into())
     }
 
-    /// The same with a body that was encoded before.
+    /// Like `registration`, but with a body that is already encoded.
     pub fn registration_of(&self, body: Bytes) -> RemotingCommand {
         let mut command = RemotingCommand::request(request::REGISTER_BROKER)
             .with_ext(self.header.to_ext())

@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 pub const PATIENCE: Duration = Duration::from_secs(30);
 const LOOK_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Looks until there is an answer.
+/// Calls `look` until it returns `Ok`, and returns that value.
 ///
 /// # Panics
 /// When [`PATIENCE`] is over; `Err` tells what was seen last.
@@ -21,7 +21,7 @@ where
     until_within(PATIENCE, what, look).await
 }
 
-/// The same for what may take longer, or must not take as long.
+/// Like `until`, but with another time limit.
 ///
 /// # Panics
 /// When `patience` is over; `Err` tells what was seen last.
@@ -34,7 +34,7 @@ where
     last.unwrap_or_else(|seen| panic!("not within {patience:?}: {what}; seen last: {seen:?}"))
 }
 
-/// Looks until there is an answer that is wanted, and returns it.
+/// Calls `look` until it returns a value that `is_wanted`, and returns that value.
 ///
 /// # Panics
 /// When [`PATIENCE`] is over.
@@ -54,7 +54,7 @@ pub fn wanted<T, E>(seen: Result<T, E>, is_wanted: impl Fn(&T) -> bool) -> Resul
     }
 }
 
-/// Looks again and again for as long as `span`: for what must not happen. Answers how often.
+/// Calls `look` repeatedly during `span`, to check that something does not happen. Returns the number of calls.
 pub async fn throughout<F>(span: Duration, mut look: impl FnMut() -> F) -> u64
 where
     F: Future<Output = ()>,
@@ -69,7 +69,7 @@ where
     looks
 }
 
-/// Looks every millisecond until a condition holds, so that a test can act between two syncs of a disk.
+/// Polls every millisecond until a condition holds, so that a test can act between two syncs of a disk.
 ///
 /// # Panics
 /// When [`PATIENCE`] is over.

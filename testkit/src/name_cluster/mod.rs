@@ -22,7 +22,7 @@ use tokio::sync::watch;
 pub use self::tables::Tables;
 use crate::random::Random;
 
-/// What a replica does to whoever comes.
+/// How a replica treats connections and requests.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Mode {
     #[default]
@@ -50,12 +50,12 @@ pub struct Scripted {
 }
 
 impl Scripted {
-    /// As a proxy answers, without any of a replica's headers.
+    /// An answer like a proxy's, without any of a replica's headers.
     pub fn status(status: u16) -> Self {
         Self { status, ..Self::default() }
     }
 
-    /// As a replica answers.
+    /// An error answer like a replica's. `members` are further members of its JSON body, each after a comma.
     pub fn problem(status: u16, members: &str) -> Self {
         let body = format!(r#"{{"title":"scripted","status":{status}{members}}}"#);
         let headers = vec![(headers::INDEX, "0".to_owned())];
@@ -111,7 +111,7 @@ pub struct State {
     pub log: Vec<SeenRequest>,
 }
 
-/// The cluster. Clones are the same one.
+/// All clones share the same cluster.
 #[derive(Clone)]
 pub struct FakeCluster {
     state: Arc<Mutex<State>>,
@@ -137,7 +137,7 @@ impl FakeCluster {
     /// A client that asks replica `start` first.
     pub fn client_starting_at(&self, start: usize, options: Options) -> Client {
         let mut names = self.names();
-        // The seed's first number chooses from the list: here its first entry.
+        // The client picks its first replica at random. With this seed it picks the first entry of the list.
         let seed = (0..).find(|seed| Random(*seed).below(names.len()) == 0);
         names.rotate_left(start);
         let options = Options { seed, ..options };
@@ -148,7 +148,7 @@ impl FakeCluster {
         self.state.lock()
     }
 
-    /// Changes the state, and wakes whoever waits for news.
+    /// Changes the state, and wakes the tasks that wait for a change.
     fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
         let result = change(&mut self.state());
         self.changed.send_replace(());
@@ -168,7 +168,7 @@ impl FakeCluster {
         self.state().replicas[replica].script.extend(answers);
     }
 
-    /// Puts a topic on brokers `(name, master address)`; none removes it. Answers the index.
+    /// Puts a topic on brokers `(name, master address)`. An empty list removes the topic. Returns the new index.
     pub fn put_route(&self, topic: &str, brokers: &[(&str, &str)]) -> u64 {
         let route = (!brokers.is_empty()).then(|| route(brokers));
         self.change(|state| state.tables.put_route(topic, route))

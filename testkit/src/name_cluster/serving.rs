@@ -23,13 +23,13 @@ use super::{FakeCluster, Mode, SeenRequest, State};
 type Answer = Response<Full<Bytes>>;
 
 impl FakeCluster {
-    /// Serves replica 0 on a port. Returns its address, and what the latest connection has proved.
+    /// Serves replica 0 on a port. Returns its address, and the TLS identity of the latest connection's client.
     pub async fn listen(&self, keys: Option<TlsKeys>) -> (String, watch::Receiver<TlsPeer>) {
         let (listener, address) = crate::listen().await;
         (address, self.accept(listener, keys))
     }
 
-    /// The same on a port that the test has opened.
+    /// Like `listen`, but on a port that the test has opened.
     pub fn accept(&self, listener: TcpListener, keys: Option<TlsKeys>) -> watch::Receiver<TlsPeer> {
         let fake = self.clone();
         let (peers, latest) = watch::channel(TlsPeer::default());
@@ -77,7 +77,7 @@ impl FakeCluster {
             let mut state = self.state();
             state.log.push(seen.clone());
             let replica = &mut state.replicas[replica];
-            // Probes of a watch must not use up what is meant for calls.
+            // The liveness probes of a watch must not use up the scripted answers, which are meant for calls.
             let scripted = if seen.path == "/livez" { None } else { replica.script.pop_front() };
             (replica.mode, scripted)
         };
@@ -104,7 +104,7 @@ impl FakeCluster {
         if mode == Mode::Mute { Err(io::Error::other("mute")) } else { Ok(response) }
     }
 
-    /// The contract's own answer.
+    /// Carries out a request as the contract says, without any scripted answer.
     async fn execute(&self, seen: &SeenRequest) -> Outcome {
         if seen.cluster.as_ref().is_some_and(|cluster| *cluster != self.state().cluster) {
             return Err(refusal(409, "other-history"));

@@ -55,7 +55,7 @@ impl Tables {
         route.as_ref()
     }
 
-    /// The registered queues of the topic in this segment of a path, as those of `broker-a`.
+    /// The route of the registered topic whose encoded name is the path `segment`. Its queues are listed under `broker-a`.
     pub(super) fn registered_route(&self, segment: &str) -> Option<Route> {
         let (_, topic) =
             self.topics().into_iter().find(|(name, _)| encode_name(name) == segment)?;
@@ -79,13 +79,13 @@ impl Tables {
         known.any(|(at, topic, _)| *at > after && topics.contains(&topic.as_str()))
     }
 
-    /// The lease has run out.
+    /// Simulates the expiry of the lease.
     pub fn expire(&mut self) {
         self.index += 1;
         self.live = None;
     }
 
-    /// Another process takes the identity.
+    /// Simulates that a newer process has taken over the broker's identity.
     pub fn supersede(&mut self) {
         self.index += 1;
         self.highest = (u64::MAX >> 12, 1);
@@ -96,12 +96,12 @@ impl Tables {
         self.live.as_ref().map(|(registration, _)| registration.topics.clone()).unwrap_or_default()
     }
 
-    /// Executes a write. Of those that are not a broker's, only the index is kept.
+    /// Executes a write. A write that is not a broker's only increases the index.
     pub(super) fn write(&mut self, seen: &SeenRequest) -> Outcome {
         let is_broker = seen.path.starts_with("/v1/brokers");
         match seen.method.as_str() {
             "POST" if seen.path.ends_with("/heartbeat") => self.heartbeat(seen.json()),
-            // A replica of the first release answers so.
+            // This is the answer of a replica of the first release.
             "POST" if seen.path.ends_with("/presence") => Err((404, "{}".to_owned())),
             "PUT" | "PATCH" if self.is_read_only => Err(refusal(504, "unavailable")),
             "PATCH" => self.patch(seen.json()),

@@ -1,8 +1,8 @@
 //! Power cuts of a real disk.
 //!
-//! `kill -9` keeps the page cache and so can never show a missing `fdatasync`; this does. strace records
-//! what a process writes and synchronises. The record is replayed up to an acknowledgement, keeping of
-//! each file only what a completed `fsync` or `fdatasync` of that file has covered. What was not covered
+//! `kill -9` keeps the page cache and so can never show a missing `fdatasync`; this module can. strace records
+//! what a process writes and synchronises. The record is replayed up to an acknowledgement. Each file
+//! keeps the writes that a completed `fsync` or `fdatasync` of that file has covered. What was not covered
 //! is dropped, kept or torn, at random. The copy that this leaves is then opened and judged.
 
 mod record;
@@ -17,7 +17,7 @@ use crate::random::Random;
 
 /// Tells the watched process where to write.
 const DIR: &str = "SIGNPOST_POWER_CUT_DIR";
-/// The names of the data directory and of the file of acknowledgements there. The watched process has to make both levels.
+/// The data directory and the file of acknowledgements, within `DIR`. The watched process creates both levels of `DATA`.
 const DATA: &str = "new/data";
 const ACKNOWLEDGED: &str = "acknowledged";
 
@@ -29,14 +29,14 @@ pub struct Watched {
 }
 
 impl Watched {
-    /// This process.
+    /// The watched process calls this to get its own handle.
     pub fn here() -> Self {
         let dir = PathBuf::from(std::env::var_os(DIR).expect("`failures` starts this process"));
         let acknowledged = File::options().append(true).create(true).open(dir.join(ACKNOWLEDGED));
         Self { dir, acknowledged: acknowledged.expect("it can be made") }
     }
 
-    /// Where its data must be. Of other files nothing is replayed.
+    /// The directory for the process's data. Writes to other files are not replayed.
     pub fn data_dir(&self) -> PathBuf {
         self.dir.join(DATA)
     }
@@ -52,13 +52,13 @@ pub fn writes_before(number: u64) -> u64 {
     (1..=number).map(|number| 1 + number * 7 % 12).sum()
 }
 
-/// Where to cut this many times, all over a record with this many acknowledgements: after which of them.
+/// Spreads `cuts` power cuts evenly over a record. Yields, for each cut, the number of acknowledgements before it.
 pub fn all_over(acknowledgements: u64, cuts: u64) -> impl Iterator<Item = u64> {
     (0..cuts).map(move |cut| 1 + cut * (acknowledgements - 2) / (cuts - 1))
 }
 
 /// Runs the watched process with this variable set, and cuts its power once for each number in
-/// `acknowledgements`: after this many, and before the next one. Returns what `check` says against the
+/// `acknowledgements`: after that many, and before the next one. Returns the errors that `check` finds in the
 /// copies of the data directory that the cuts leave.
 pub fn failures(
     (variable, value): (&str, &str),

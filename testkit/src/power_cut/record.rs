@@ -8,13 +8,13 @@ use std::process::Command;
 /// The calls that make, change, name and synchronise files.
 const CALLS: &str = "openat,close,write,pwrite64,ftruncate,fallocate,lseek,fsync,fdatasync,rename,unlink,mkdir,rmdir";
 
-/// One end of one call: a call that is under way while another thread's is recorded appears as two
-/// events.
+/// The start or the return of a system call. They are separate events, because calls of other threads may be
+/// recorded between them.
 #[derive(Debug)]
 pub(super) enum Event {
     /// It was called; it may have had all, none or some of its effect from here on.
     Called { thread: u32, call: Call },
-    /// It has returned; negative for an error.
+    /// The call has returned. A negative result is an error.
     Returned { thread: u32, result: i64 },
 }
 
@@ -53,7 +53,6 @@ pub(super) fn record(dir: &Path, environment: &[(&str, &OsStr)]) -> Vec<Event> {
     parse(&fs::read_to_string(&record).expect("strace has written a record"))
 }
 
-/// Parses a whole record.
 fn parse(record: &str) -> Vec<Event> {
     let mut events = Vec::new();
     for line in record.lines() {

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use super::record::{Call, Event};
 use crate::random::Random;
 
-/// What is torn is torn between sectors.
+/// A torn write keeps or loses each piece of this size as a whole.
 const SECTOR_BYTES: usize = 512;
 
 #[derive(Clone)]
@@ -52,8 +52,8 @@ impl Replay {
         Replay { data: data.to_owned(), acknowledged: acknowledged.to_owned(), ..Replay::default() }
     }
 
-    /// Replays events until this many acknowledgements were given, and as many events more as `random`
-    /// says, up to the next acknowledgement.
+    /// Replays events until this many acknowledgements were given, and then a random number of further
+    /// events, up to the next acknowledgement.
     pub(super) fn run(&mut self, events: &[Event], acknowledgements: u64, random: &mut Random) {
         // For each thread, its call and the event at which it was made.
         let mut under_way = BTreeMap::new();
