@@ -103,7 +103,7 @@ impl Checkpointer {
     }
 
     fn failed(&self, error: io::Error) -> StoreError {
-        // A failed sync of the log is an error of the store already.
+        // A failed sync of the log is a `StoreError` already.
         error.downcast().unwrap_or_else(|error| {
             let error = io_error("write queues and index", error);
             self.log.failure.set_unless_full("update the queue files", error)

@@ -40,7 +40,7 @@ impl Reader {
         self.confirm_offset().min(self.0.derived.queues.read().log_end)
     }
 
-    /// How far the log is written, synced or not, and its changes.
+    /// A receiver of the offset up to which the log is written, synced or not.
     pub(crate) fn writes(&self) -> watch::Receiver<u64> {
         self.0.written.subscribe()
     }
@@ -128,7 +128,7 @@ impl Derived {
             step = step.saturating_mul(2);
             let is_beyond = match self.entry(topic, queue_id, middle)? {
                 Some(one) => one.physical_offset.saturating_add(one.bytes.into()) > log_offset,
-                // It was removed meanwhile: as old, or with the end of its queue.
+                // The entry was removed meanwhile: by retention, or because its queue was truncated.
                 None => middle >= self.queues.read().bounds(topic, queue_id).min_offset,
             };
             (low, high) = if is_beyond { (low, middle) } else { (middle + 1, high) };

@@ -1,7 +1,7 @@
 //! Everything that is built from the log: queues and index. Recent entries are in memory, older ones in files. Many
 //! threads read. Only one writes files: the one that opens the store, and after that the checkpointer.
 //!
-//! The lock is held while a batch is taken in. So whoever gets the lock sees only whole batches, and a checkpoint equals
+//! The lock is held while a batch is applied. So whoever gets the lock sees only whole batches, and a checkpoint equals
 //! what a replay of the log up to that batch would build.
 
 use std::collections::BTreeSet;
@@ -51,7 +51,7 @@ impl Pass {
 }
 
 impl Derived {
-    /// Makes them empty, for a log that begins at this offset. Existing files are removed.
+    /// Empties queues and index, for a log that begins at this offset. Existing files are removed.
     pub(super) fn clear(&self, log_min: u64) -> io::Result<()> {
         // The old checkpoint must not be used if this rebuild is interrupted.
         if self.files.disk.read(CHECKPOINT_FILE)?.is_some_and(|bytes| !bytes.is_empty()) {
@@ -150,7 +150,7 @@ impl Derived {
         let mut queues = self.queues.write();
         for (topic, queue_id, from, entries) in &pass.tails[..done] {
             let queue = queues.queue_mut(topic, *queue_id);
-            // It may have been deleted since.
+            // The queue may have been deleted since.
             let Some(queue) = queue.filter(|queue| queue.written == *from) else { continue };
             queue.written += entries.len() as i64;
             // The memory is freed, too: there may be many queues, and each may once have needed much.

@@ -15,12 +15,12 @@ use rustix::io::Errno;
 use super::{IoContext, StoreError};
 use crate::durable::{self, if_found};
 
-/// How many bytes a new file has, and when it takes their room on the disk.
+/// How many bytes a new file has, and when their space is allocated on the disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Space {
-    /// At once, so that later writes cannot fail for want of room.
+    /// The space is allocated at once, so that later writes cannot fail on a full disk.
     Reserved(u64),
-    /// When it is written.
+    /// The space is allocated as the file is written.
     Sparse(u64),
 }
 
@@ -100,7 +100,7 @@ impl FileDisk {
         Ok(Self { root: root.to_owned(), _lock: lock })
     }
 
-    /// There are none if there is no such directory.
+    /// The entries of a directory; empty if there is no such directory.
     fn entries(&self, directory: &str) -> io::Result<Vec<DirEntry>> {
         if_found(std::fs::read_dir(self.root.join(directory)))?.into_iter().flatten().collect()
     }
@@ -149,7 +149,7 @@ impl Disk for FileDisk {
             Space::Reserved(bytes) => reserve(&file, bytes),
             Space::Sparse(bytes) => file.set_len(bytes),
         };
-        // After a failure the room that was taken for it would be missing elsewhere.
+        // After a failure the file is removed, to free the space that was allocated for it.
         made.inspect_err(|_| drop(std::fs::remove_file(&path)))?;
         file.sync_all()?;
         durable::sync_directory(&directory)?;
@@ -191,11 +191,11 @@ fn used_share(blocks: u64, free: u64, available: u64) -> f64 {
     used / (used + available as f64).max(1.0)
 }
 
-/// Lengthens a file to that many bytes and takes their room.
+/// Extends a file to this many bytes, and allocates their space.
 fn reserve(file: &File, bytes: u64) -> io::Result<()> {
     file.set_len(bytes)?;
     match fallocate(file, FallocateFlags::empty(), 0, bytes) {
-        // Not every file system can.
+        // Not every file system supports `fallocate`.
         Err(Errno::OPNOTSUPP | Errno::NOSYS) => Ok(()),
         other => Ok(other?),
     }

@@ -1,4 +1,4 @@
-//! Which master has written which part of the log, and what follows from it for two logs. The functions are pure.
+//! Which master has written which part of the log, and so where two logs diverge. The functions are pure.
 //!
 //! One epoch has one master, which only appends. So two logs that have the same epoch at the same offset are equal up to
 //! where the shorter of them leaves that epoch. Source: RocketMQ `EpochFileCache`.

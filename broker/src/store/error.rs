@@ -120,7 +120,7 @@ pub(super) fn io_error(what: &'static str, source: io::Error) -> StoreError {
     }
 }
 
-/// Says what was tried when the system has failed.
+/// Adds to an I/O error what was being tried.
 pub(super) trait IoContext<T> {
     fn context(self, what: &'static str) -> Result<T, StoreError>;
 }

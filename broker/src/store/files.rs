@@ -11,10 +11,10 @@ use parking_lot::Mutex;
 use super::disk::{Disk, FileHandle, Space};
 use crate::durable::if_found;
 
-/// Files that are open at once.
+/// The maximum number of files that are kept open.
 const OPEN_MAX: NonZeroUsize = NonZeroUsize::new(256).expect("it is not zero");
 
-/// The files that were used last, open.
+/// A cache of the most recently used open files.
 pub(super) struct OpenFiles {
     pub(super) disk: Arc<dyn Disk>,
     /// By directory and start.
@@ -30,7 +30,7 @@ impl OpenFiles {
 
     /// A numbered file, which must be there.
     pub(super) fn get(&self, directory: &str, start: u64) -> io::Result<FileHandle> {
-        // It is opened under the lock, so that no file is put in that was removed meanwhile.
+        // The file is opened under the lock, so that a file that was removed meanwhile cannot enter the cache.
         let (key, open) = ((directory.to_owned(), start), || self.disk.open(directory, start));
         self.open.lock().try_get_or_insert(key, open).cloned()
     }

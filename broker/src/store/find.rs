@@ -10,7 +10,7 @@ use super::read::{Boundary, QueueBounds, Reader};
 use super::{IoContext, StoreError, index};
 use crate::durable::if_found;
 
-/// Messages that one search by key looks at, at most.
+/// The maximum number of messages that one search by key checks.
 const SEARCH_MESSAGES: usize = 10_000;
 /// One search returns at most this many bytes, so that the answer fits into a frame of 16 MiB.
 const SEARCH_BYTES: usize = 15 << 20;
@@ -78,7 +78,7 @@ impl Reader {
         Ok(found)
     }
 
-    /// Where messages lie that may have a key, the last first.
+    /// The log offsets of messages that may have a key, the latest first.
     fn candidates(&self, topic: &str, key: &str, time: (i64, i64)) -> io::Result<Vec<u64>> {
         let hash = index::key_hash(topic, key);
         let derived = &self.0.derived;
@@ -147,7 +147,7 @@ impl Reader {
     }
 }
 
-/// The record again: what was decoded from one is encoded to the same bytes.
+/// Encodes a decoded message again, which gives the bytes of its record.
 fn encoded(message: &StoredMessage) -> Option<Bytes> {
     let mut bytes = BytesMut::new();
     message.encode_into(&mut bytes).ok().map(|()| bytes.freeze())

@@ -18,7 +18,7 @@ pub(super) const HEADER_BYTES: usize = 40;
 const SLOT_BYTES: usize = 4;
 pub(super) const ENTRY_BYTES: usize = 20;
 
-/// A key of a message, on its way into the index.
+/// A key of a message, to be added to the index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Key {
     pub(super) hash: i32,
@@ -98,7 +98,7 @@ impl Header {
         dst.put_u32(self.count);
     }
 
-    /// Whether an entry's message may have been stored in that time: entries say it to the second.
+    /// Whether an entry's message may have been stored in this time range. Entries store their time in whole seconds.
     pub(super) fn may_lie(&self, entry: &IndexEntry, begin_ms: i64, end_ms: i64) -> bool {
         let at_ms = self.begin_ms.saturating_add(i64::from(entry.seconds) * 1000);
         at_ms <= end_ms && at_ms.saturating_add(1000) >= begin_ms
@@ -180,8 +180,8 @@ impl Image {
         self.header.count += 1;
     }
 
-    /// The file again from its header and the bytes of its entries from number 1 on; none if they
-    /// cannot have been written so.
+    /// Rebuilds a file's image from its header and the bytes of its entries from number 1 on. Returns `None` if they
+    /// are inconsistent.
     pub(super) fn restore(shape: Shape, header: Header, entries: &[u8]) -> Option<Self> {
         let mut image = Self::new(shape);
         for IndexEntry { hash, physical_offset, seconds, .. } in IndexEntry::all(entries) {
@@ -196,7 +196,7 @@ impl Image {
         right.then_some(image)
     }
 
-    /// Header and slots, as they are to lie at the beginning of the file.
+    /// The bytes of header and slots, with which the file begins.
     pub(super) fn head(&mut self) -> &[u8] {
         self.header.put(&mut self.bytes[..HEADER_BYTES]);
         &self.bytes[..self.shape.entry_position(0) as usize]
@@ -208,7 +208,7 @@ impl Image {
         (position, &self.bytes[position as usize..])
     }
 
-    /// Where messages lie that may have a key with this hash, stored in that time, the last first.
+    /// Appends the log offsets of messages that may have a key with this hash and a time in this range, the latest first.
     pub(super) fn find(&self, hash: i32, begin_ms: i64, end_ms: i64, to: &mut Vec<u64>) {
         let slot = self.shape.slot_position(hash) as usize;
         let mut number = (&self.bytes[slot..]).get_u32();

@@ -9,12 +9,12 @@ use super::index::{ENTRY_BYTES, HEADER_BYTES, Header, Image, IndexEntry, Key, Sh
 
 /// Where in the data directory the index is.
 pub(super) const INDEX_DIRECTORY: &str = "index";
-/// Entries of one slot that a search looks at in one file, at most: a chain cannot run in circles.
+/// The most entries of one slot that a search follows in one file. This limit ends a search in a cyclic chain.
 const CHAIN_MAX: usize = 100_000;
 
 pub(super) struct Index {
     image: Image,
-    /// Entries of the image from this number on are not in its file yet; 0: nor is there a file.
+    /// Entries of the image from this number on are not in its file yet. 0 means that the file does not exist yet.
     written: u32,
     /// Files that are full, by the physical offset at which they begin.
     full: BTreeMap<u64, Header>,
@@ -64,7 +64,7 @@ impl Index {
         *self = Self::new(self.image.shape);
     }
 
-    /// What the file that is being filled says of itself.
+    /// The header of the file that is being filled.
     pub(super) fn header(&self) -> Header {
         self.image.header
     }
@@ -102,8 +102,8 @@ impl Index {
         Ok(())
     }
 
-    /// Where messages lie that may have a key with this hash, stored in that time; the last first,
-    /// about as many as asked for.
+    /// Appends the log offsets of messages that may have a key with this hash and a time in this range, the latest
+    /// first. It reads no further file once there are `max`.
     pub(super) fn find(
         &self,
         files: &OpenFiles,

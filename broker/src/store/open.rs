@@ -201,8 +201,8 @@ fn load_or_clear(derived: &Derived) -> Result<bool, StoreError> {
     }
     let log_min = first_offset(disk)?;
     if !disk.directories(QUEUES_DIRECTORY).context(what)?.is_empty() {
-        // A rebuild removes them first. If the log is damaged the start is refused, and they have to
-        // stay: whoever has moved the checkpoint away can put it back then.
+        // A rebuild first removes the queues' files. If the log is damaged the start is refused, and these files must
+        // stay, so that an operator who has moved the checkpoint away can put it back.
         replay(disk, derived.options.log_id, log_min, log_min, &mut |_, _| Ok(()))?;
     }
     derived.clear(log_min).context(what)?;
@@ -247,7 +247,7 @@ fn read_last_segment_anew(disk: &dyn Disk) -> std::io::Result<()> {
     file.forget_cache()
 }
 
-/// When segments were full, as far as a former process has noted it.
+/// The times at which segments became full, as far as a former process has stored them.
 fn read_ages(disk: &dyn Disk) -> Result<Ages, StoreError> {
     let bytes = disk.read(AGES_FILE).context("read the age of segments")?;
     let Some(bytes) = bytes else { return Ok(Ages::default()) };
@@ -279,7 +279,7 @@ pub fn read_all(directory: &Path, log_id: u64) -> Result<Vec<StoredMessage>, Sto
     read_all_on(&FileDisk::open(directory, None)?, log_id)
 }
 
-/// [`read_all`] of a disk.
+/// Like [`read_all`], on any `Disk`.
 pub(super) fn read_all_on(disk: &dyn Disk, log_id: u64) -> Result<Vec<StoredMessage>, StoreError> {
     let checkpoint = disk.read(CHECKPOINT_FILE).context("read the checkpoint")?;
     let log_min = match checkpoint.and_then(|bytes| checkpoint::decode(&bytes, log_id)) {

@@ -14,7 +14,7 @@ const MARK_BODY_BYTES: usize = 28;
 /// Size of a commit mark's record.
 pub(super) const MARK_BYTES: usize = FIXED_BYTES + MARK_BODY_BYTES + COMMIT_MARK_TOPIC.len();
 
-/// The size at which a record of ends is complete. It may exceed this by one entry, and must fit into the smallest segment.
+/// The size at which a record of queue ends is full. It may exceed this by one entry, and must fit the smallest segment.
 const ENDS_BYTES: usize = 60 * 1024;
 
 /// Topic, id and next offset of a queue.

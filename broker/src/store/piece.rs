@@ -1,4 +1,4 @@
-//! Turns the bytes of a master's log, which arrive cut anywhere, into whole and checked records. This is pure.
+//! Turns the bytes of a master's log, which arrive in arbitrary chunks, into whole and checked records. This is pure.
 
 use bytes::{Buf, Bytes, BytesMut};
 use signpost_remoting::message::{FIXED_BYTES, StoredMessage};

@@ -52,8 +52,8 @@ impl Entry {
     }
 }
 
-/// The third field of a message's queue entry, by its properties `TAGS` and `DELAY`: the hash of its
-/// tag, 0 without one; of a delayed message the time at which it would be due with RocketMQ's default
+/// The third field of a message's queue entry, from its properties `TAGS` and `DELAY`: the hash of its tag, or 0
+/// without one. For a delayed message it is the time at which it would be due with RocketMQ's default
 /// levels. Source: RocketMQ `CommitLog.checkMessageAndReturnSize`.
 fn filter_code(message: &StoredMessage, tag: Option<&str>, level: Option<&str>) -> i64 {
     if message.topic == SCHEDULE_TOPIC
@@ -96,13 +96,13 @@ pub(super) struct Queues {
     pub(super) topics: BTreeMap<String, BTreeMap<i32, Queue>>,
     /// Keys that are not in the index yet.
     pub(super) keys: Vec<Key>,
-    /// Entries and keys that are not in files yet.
+    /// The number of entries and keys that are not in files yet.
     pub(super) unwritten: usize,
     /// Topics that were deleted and whose files are still there.
     pub(super) deleted: BTreeSet<String>,
     /// Log offset of the first segment.
     pub(super) log_min: u64,
-    /// The log offset after the last batch that was taken in.
+    /// The log offset after the last batch that was applied.
     pub(super) log_end: u64,
 }
 
@@ -150,7 +150,7 @@ impl Queues {
         self.log_min..self.log_end
     }
 
-    /// Messages that can be read.
+    /// The number of messages that can be read.
     pub(super) fn messages(&self) -> u64 {
         self.all().map(|(.., queue)| (queue.next() - queue.min).cast_unsigned()).sum()
     }

@@ -20,7 +20,7 @@ use super::{StoreError, io_error};
 /// The most queue entries that one [`Reader::read`] checks, so that a filter that matches nothing cannot keep a thread
 /// busy. Source: RocketMQ `maxFilterMessageCount` (16,000 bytes of entries a message).
 const SCAN_ENTRIES: i64 = 16_000;
-/// Entries read at once when a filter passes over many.
+/// How many entries are read at once when a filter skips many.
 const SCAN_PIECE: usize = 1024;
 /// How often a read begins again when old messages are removed meanwhile.
 const READ_AGAIN: usize = 3;
@@ -39,14 +39,14 @@ pub struct Limits {
 pub enum Status {
     /// There are messages.
     Found,
-    /// The offset is the next to be written; the queue may be empty (19: may be held).
+    /// The offset is the next to be written; the queue may be empty. A pull is held, or answered PULL_NOT_FOUND.
     NoneYet,
     /// The filter has accepted none of the messages that were checked, or they cannot be read. The next read should
-    /// begin at `next_offset` (20).
+    /// begin at `next_offset` (PULL_RETRY_IMMEDIATELY).
     NoMatch,
-    /// The offset lies before the first message (21); `next_offset` is the first.
+    /// The offset lies before the first message (PULL_OFFSET_MOVED); `next_offset` is the first.
     TooSmall,
-    /// The offset lies beyond the next to be written (21); `next_offset` is that one.
+    /// The offset lies beyond the next to be written (PULL_OFFSET_MOVED); `next_offset` is that one.
     Overflow,
 }
 
@@ -55,13 +55,13 @@ pub enum Status {
 pub struct Batch {
     /// Stored records exactly as they are in the log, in the order of the queue.
     pub records: Vec<Bytes>,
-    /// Where to read on.
+    /// The offset at which the next read should begin.
     pub next_offset: i64,
     /// The queue's first offset.
     pub min_offset: i64,
     /// The queue's next offset.
     pub max_offset: i64,
-    /// How it went.
+    /// The outcome of the read.
     pub status: Status,
 }
 
@@ -86,7 +86,7 @@ pub(crate) enum Boundary {
 pub struct StoreStats {
     /// Log offset of the first segment.
     pub log_start: u64,
-    /// Log offset behind the last message that can be read.
+    /// Log offset after the last message that can be read.
     pub log_end: u64,
     /// Bytes of the log that a power cut may lose: 0 with synchronous flush.
     pub unsynced_bytes: u64,
@@ -108,9 +108,9 @@ pub struct Contents {
 /// How far the log is confirmed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Confirmed {
-    /// The epoch in which this broker is the master. 0: it is none.
+    /// The epoch in which this broker is the master. 0 means that it is not the master.
     pub(crate) epoch: i32,
-    /// `u64::MAX`: whatever this broker has stored.
+    /// The confirm offset. `u64::MAX` means that everything this broker has stored is confirmed.
     pub(crate) offset: u64,
 }
 
@@ -156,7 +156,7 @@ impl Reader {
             let bounds = self.bounds(topic, queue_id)?;
             let outcome = self.read_once(topic, queue_id, from, limits, filter, bounds);
             let now = self.bounds(topic, queue_id)?;
-            // Removed meanwhile, as old or with its topic: now the bounds say so.
+            // If retention or a topic's deletion has removed the messages meanwhile, the new bounds show it.
             let has_gone = now.min_offset > from || now.max_offset < bounds.max_offset;
             match outcome {
                 Err(_) if has_gone && left > 0 => left -= 1,

@@ -45,7 +45,7 @@ pub(super) struct Records {
     pub(super) unreadable: Mutex<BTreeSet<(u64, i64)>>,
 }
 
-/// The message that an entry says lies there.
+/// A message to be read: its queue entry, and the place in the queue that its record must name.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Wanted {
     pub(super) entry: Entry,
@@ -81,7 +81,7 @@ impl Records {
             });
             let (span, behind) = rest.split_at(1 + more.count());
             let found = match read_span(&segment, span) {
-                // Some of them may be whole.
+                // Read each record alone, because some of them may be intact.
                 Err(error) if is_damage(&error) && is_readable_elsewhere(&segment) => {
                     let alone = span.chunks(1).map(|one| match read_span(&segment, one) {
                         Err(error) if is_damage(&error) => Ok(None),
@@ -119,7 +119,7 @@ impl Records {
         }
     }
 
-    /// The message that claims to begin there; none where there is nothing like one.
+    /// The message at this log offset, if the bytes there decode as one that names this offset.
     pub(super) fn find(&self, physical_offset: u64) -> io::Result<Option<StoredMessage>> {
         let Some(size) = self.bytes_at(physical_offset, 4)? else { return Ok(None) };
         let bytes = (&size[..]).get_u32() as usize;
@@ -159,7 +159,7 @@ impl Records {
         if log.contains(&offset) { self.holding(offset) } else { Ok(None) }
     }
 
-    /// Segments have been removed, or have other sizes.
+    /// Clears the cached sizes, after segments have been removed or resized.
     pub(super) fn forget_sizes(&self) {
         self.segments.lock().clear();
     }
@@ -172,7 +172,7 @@ impl Records {
         };
         let mut segments = self.segments.lock();
         if holding(&segments).is_none() {
-            // The writer has begun a further one since.
+            // The writer may have begun another segment since the sizes were listed.
             *segments = self.derived.files.disk.list(LOG_DIRECTORY)?.into_iter().collect();
         }
         let Some((start, bytes)) = holding(&segments) else { return Ok(None) };
@@ -180,7 +180,7 @@ impl Records {
     }
 }
 
-/// Reads what lies together, from the first to the last; none for what is not as it was stored.
+/// Reads neighbouring records with one read. A record that is not as it was stored is `None`.
 fn read_span(segment: &Segment, span: &[Wanted]) -> io::Result<Vec<Option<Bytes>>> {
     let start = span.first().map_or(0, |first| first.entry.physical_offset);
     let end = span.last().map_or(start, end_of);
@@ -243,7 +243,7 @@ fn is_wanted(record: &[u8], wanted: &Wanted) -> bool {
     has_right_end(rest) && body_crc(body) == number(CRC_AT)
 }
 
-/// Whether topic and properties, each behind its length, take exactly these bytes, and the topic is text.
+/// Whether topic and properties, each after its length, take exactly these bytes, and the topic is UTF-8.
 fn has_right_end(rest: &[u8]) -> bool {
     let topic =
         rest.split_first().and_then(|(length, rest)| rest.split_at_checked((*length).into()));
@@ -258,7 +258,7 @@ mod tests {
 
     #[test]
     fn a_record_is_what_its_entry_says_or_refused() {
-        // It is so short that the flag of an IPv6 host makes its fields reach beyond its end.
+        // The message is so short that the flag of an IPv6 host makes its fields reach beyond its end.
         let message = super::super::bare_message("T", "body".into());
         let mut bytes = bytes::BytesMut::new();
         message.encode_into(&mut bytes).unwrap();

@@ -3,7 +3,7 @@
 //! A batch is valid if its commit mark is right. The log ends before the first batch that is not valid. Usually such a
 //! batch was being written, or not synced yet, when the machine stopped. It is cut off.
 //!
-//! It is different if another segment follows, or a later mark that says that the log was synced beyond this place.
+//! The exception is if another segment follows, or a later mark that says that the log was synced beyond this place.
 //! Then the batch was acknowledged, and has been damaged since. Damage is never cut off: the start is refused.
 //!
 //! In the log of a group's member each record counts as a batch of its own (`replica_file.rs`).
@@ -41,16 +41,16 @@ pub(super) struct Replayed {
     pub(super) cut_messages: u64,
     /// The segment that is written next; none in an empty directory.
     pub(super) last: Option<Segment>,
-    /// Whether there are bytes of such a batch after the end.
+    /// Whether bytes of an incomplete batch follow the end.
     pub(super) torn: bool,
 }
 
-/// First offset of the log that is there.
+/// The log offset of the first segment on the disk; 0 if there is none.
 pub(super) fn first_offset(disk: &dyn Disk) -> Result<u64, StoreError> {
     Ok(segment::list(disk)?.first().map_or(0, |(start, _)| *start))
 }
 
-/// Replays the log from the batch at the offset `from` on, changing nothing. Segments before `log_min` were to be removed.
+/// Replays the log from the batch at offset `from` on, changing nothing. Leftover segments before `log_min` are ignored.
 pub(super) fn replay(
     disk: &dyn Disk,
     log_id: u64,
@@ -265,7 +265,7 @@ impl Scan<'_> {
     }
 }
 
-/// Positions at which size and magic of a commit mark stand.
+/// The positions at which the size and the magic number of a commit mark occur.
 fn mark_starts(bytes: &[u8]) -> impl Iterator<Item = usize> {
     let head = [(MARK_BYTES as u32).to_be_bytes(), MAGIC_V1.to_be_bytes()];
     bytes.windows(8).enumerate().filter(move |(_, at)| *at == head.as_flattened()).map(|(at, _)| at)

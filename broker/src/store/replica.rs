@@ -73,7 +73,7 @@ impl Store {
         self.log_state().await
     }
 
-    /// Appends a piece of the master's log, which has these epochs. It is as durable as an acknowledged message then.
+    /// Appends a piece of the master's log, which has these epochs. On return it is as durable as an acknowledged message.
     pub(crate) async fn copy(&self, piece: Piece, epochs: &Epochs) -> Result<(), StoreError> {
         self.check_room()?;
         let epochs = epochs.up_to(piece.end());

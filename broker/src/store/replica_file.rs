@@ -18,7 +18,7 @@ const REPLICA_FILE: &str = "replica";
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct ReplicaFile {
-    /// Each is saved here before its first record is written.
+    /// Each epoch is saved here before its first record is written.
     pub(super) epochs: Epochs,
     /// The log is synced up to this offset at least. So a record before it is whole, however it looks, and a log that
     /// ends before it is damaged.
@@ -48,7 +48,7 @@ impl ReplicaFile {
         written.context("write the file `replica`")
     }
 
-    /// What is still true of a log that ends at this offset.
+    /// This state, limited to a log that ends at this offset.
     pub(super) fn up_to(&self, end: u64) -> Self {
         Self {
             epochs: self.epochs.up_to(end),
@@ -59,7 +59,7 @@ impl ReplicaFile {
     }
 }
 
-/// Whether a record looks as if a power cut had taken a part of it. An intact record can match too.
+/// Whether a record looks as if a part of it was lost in a power cut. An intact record can match too.
 pub(super) fn may_be_torn(message: &StoredMessage) -> bool {
     message.topic.contains('\0') || message.properties.contains('\0')
 }

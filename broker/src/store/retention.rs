@@ -1,6 +1,6 @@
 //! How long messages stay. Whole segments are removed, the oldest first, when they are old enough or the disk is full.
-//! Source: RocketMQ `DefaultMessageStore.CleanCommitLogService`. Unlike there, this does not happen at a certain hour
-//! of the day, and does not depend on the wall clock.
+//! Source: RocketMQ `DefaultMessageStore.CleanCommitLogService`. Unlike in RocketMQ, this does not happen at a certain
+//! hour of the day, and does not depend on the wall clock.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -26,7 +26,7 @@ const RESERVE_DIRECTORY: &str = "reserve";
 /// When messages are removed, and when new ones are refused.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Retention {
-    /// They stay for this long at least, unless the disk is full. RocketMQ: 72 h.
+    /// Messages stay for this long at least, unless the disk is full. RocketMQ: 72 h.
     pub age: Duration,
     /// If more than this share of the disk is used, the oldest messages are removed whatever their age. RocketMQ
     /// `diskSpaceCleanForciblyRatio`: 0.85.
@@ -121,7 +121,7 @@ impl Store {
         Ok(cleaned)
     }
 
-    /// Makes the room of the reserve available. [`Self::clean`] restores it when there is enough room.
+    /// Frees the reserved disk space. [`Self::clean`] reserves it again when there is enough room.
     pub(crate) async fn free_reserve(&self) -> Result<(), StoreError> {
         self.in_writer(|writer| writer.derived.free_reserve()).await
     }
@@ -249,7 +249,7 @@ mod tests {
         assert_eq!(ages.expired(&[30, 10], 101), 0, "the first is too young");
         assert!(ages.note(&[20, 30], 250), "one has gone");
         assert_eq!(ages, Ages { full_ms: [(20, 100), (30, 200)].into() });
-        // The count of time has lost some. No segment may have been noted later than now.
+        // The broker's clock has lost time in a reboot. No segment's time may then be later than now.
         assert!(ages.note(&[20, 30], 50));
         assert_eq!(ages.expired(&[20, 30], 51), 2);
         assert_eq!(ages.expired(&[20, 30], 50), 0);

@@ -10,7 +10,7 @@ use super::files::OpenFiles;
 use super::own::MARK_BYTES;
 use super::{IoContext, LOG_DIRECTORY, MAX_APPEND_BYTES, StoreError};
 
-/// Magic number of the blank that fills a segment: its size, this, and whatever follows.
+/// Magic number of the blank, the padding record that fills a segment: its size, this number, and then arbitrary bytes.
 pub(super) const BLANK_MAGIC: u32 = 0xCBD4_3194;
 /// Size and magic of a blank; a segment always has room for it.
 pub(super) const BLANK_BYTES: usize = 8;

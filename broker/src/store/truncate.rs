@@ -1,7 +1,7 @@
 //! Cuts off the end of a slave's log that its master does not have, with the queue entries and keys that belong to it.
 //!
-//! A crash may come at any step. Queues and index go first, by a checkpoint at the new end: a start would replay the old
-//! end again. Then the file `replica` announces the cut, which a start would finish. Then the log is cut.
+//! A crash may come at any step. Queues and index are cut first, by a checkpoint at the new end: a start would replay
+//! the old end again. Then the file `replica` announces the cut, which a start would finish. Then the log is cut.
 
 use std::io;
 
@@ -52,7 +52,7 @@ impl Writer {
         if replay(&*self.disk, self.options.log_id, log_min, end, &mut look)?.end != self.end {
             return Err(StoreError::Diverged(format!("no record begins at {end}")));
         }
-        // A full disk shows here, while nothing has been changed.
+        // If the disk is full, this checkpoint fails before anything has been changed.
         checkpointer::ask(&self.checkpointer, Task::Checkpoint)?;
         self.reader.confirm(|confirmed| confirmed.offset = confirmed.offset.min(end));
         let cut = self.cut(end, has_deletion);
@@ -79,7 +79,7 @@ impl Writer {
         let emptied = self.in_checkpointer(move |derived| {
             let emptied = || {
                 derived.clear(offset)?;
-                // The last one goes first, so that a crash leaves a valid prefix of the log.
+                // The last segment is removed first, so that a crash leaves a valid prefix of the log.
                 let mut last_first = derived.files.disk.list(LOG_DIRECTORY)?.into_iter().rev();
                 last_first.try_for_each(|(start, _)| derived.files.remove(LOG_DIRECTORY, start))
             };

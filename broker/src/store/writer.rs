@@ -29,7 +29,7 @@ use super::{
 
 /// The memory of a buffer that has grown beyond this is freed after use.
 const KEPT_BYTES: usize = 1024 * 1024;
-/// While the log is written, its segment is looked for this often.
+/// While the log is written, the writer checks this often that the segment's file still exists.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) enum WriterCommand {

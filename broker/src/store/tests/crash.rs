@@ -1,5 +1,5 @@
-//! Power cuts at every write, sync and change of names, on a disk that tears what was not synced:
-//! of the log, the queues, the index, the checkpoint, a deletion, old segments' removal.
+//! Power cuts at every write, sync, creation and removal, on a disk that tears what was not synced. They hit
+//! the log, the queues, the index, the checkpoint, a topic's deletion, and the removal of old segments.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,20 +7,20 @@ use proptest::prelude::*;
 
 use super::*;
 
-/// Small, so that a short run has all of it; and nothing in the background, so that a seed always
-/// gives the same run.
+/// Small files, so that a short run fills several of each kind. Nothing runs in the background, so that a seed
+/// always gives the same run.
 const SMALL: StoreOptions =
     StoreOptions { write_out_at: usize::MAX, unwritten_max: 9, index_entries: 8, ..SMALL_FILES };
 
 /// What became of the messages sent, as far as the sender was told.
 #[derive(Default)]
 struct Told {
-    /// The log offsets of those that were acknowledged.
+    /// The log offset of each acknowledged message, by its number.
     stored: BTreeMap<u32, u64>,
     refused: BTreeSet<u32>,
     /// The number of the next message.
     attempted: u32,
-    /// Messages that may be gone because their segments were to go.
+    /// Messages that may be gone, because the removal of their segment or their topic was requested.
     dropped: BTreeSet<u32>,
     /// Next offsets that were once promised to consumers.
     ends: BTreeMap<(String, i32), i64>,
@@ -47,8 +47,8 @@ fn send(store: &Store, count: u32, together: u32, told: &mut Told) {
     }
 }
 
-/// What is wrong with a disk after a power cut, if anything: with the log, and with what is built
-/// from it, which must be what a rebuild gives.
+/// Opens the store after a power cut, and fails if anything is wrong with the log, or if queues and index differ
+/// from what a rebuild gives.
 fn judge(disk: &SimDisk, told: &Told) -> Result<Store, TestCaseError> {
     let has_checkpoint = disk.read("checkpoint").unwrap().is_some_and(|bytes| !bytes.is_empty());
     let (store, recovery) = try_open(disk, SMALL)
@@ -70,11 +70,11 @@ fn judge(disk: &SimDisk, told: &Told) -> Result<Store, TestCaseError> {
         let next = reader.bounds(topic, *queue_id).unwrap().max_offset;
         prop_assert!(next >= *end, "queue {queue_id} of {topic} went to {end}, now to {next}");
     }
-    // What the log alone gives.
+    // Rebuild queues and index from the log alone.
     let bare = log_alone(disk);
     let log_start = reader.stats().log_start;
     for (_, start) in bare.files("commitlog") {
-        // Its removal was under way.
+        // The removal of this segment was under way.
         if start < log_start {
             bare.remove("commitlog", start).unwrap();
         }
@@ -89,7 +89,7 @@ fn judge(disk: &SimDisk, told: &Told) -> Result<Store, TestCaseError> {
 }
 
 /// Sends, deletes, drops old segments, cuts the power after some disk operations, recovers, and
-/// judges what is there; three times over. What is wrong, if anything.
+/// checks what is there; three times over. The error says what is wrong.
 fn cut_and_recover(
     disk: &SimDisk,
     operations: u64,
@@ -102,7 +102,7 @@ fn cut_and_recover(
         disk.state().operations_left = Some(operations);
         send(&store, 30, together, &mut told);
         if seed.is_multiple_of(3) {
-            // All of one topic goes, whatever the answer.
+            // All messages of this topic may be gone, whatever the deletion answers.
             let topic = format!("Topic{}", round % 2);
             let of_topic = (0..told.attempted).filter(|number| message(*number).topic == topic);
             told.dropped.extend(of_topic);
@@ -128,7 +128,7 @@ fn cut_and_recover(
     Ok(())
 }
 
-/// How many operations a round has that is not cut.
+/// The number of disk operations in a round without a power cut.
 fn operations_of_a_round(seed: u64, together: u32) -> u64 {
     let disk = SimDisk::default();
     cut_and_recover(&disk, u64::MAX, seed, together).unwrap();

@@ -45,7 +45,7 @@ async fn what_is_in_memory_only_is_bounded() {
         let unwritten = store.reader.0.derived.queues.read().unwritten;
         assert!(unwritten <= SMALL.unwritten_max, "{unwritten}");
     }
-    // Those that are written together, too; each counts twice once its key does.
+    // The bound also holds for appends that share a batch. It doubles, because each message also has a key.
     let together: Vec<_> =
         (0..400).map(|number| store.append(vec![message(number)]).unwrap()).collect();
     for one in together {
@@ -131,7 +131,7 @@ async fn a_damaged_entry_is_passed_over_and_never_another_message() {
     let all = read(0).records;
     let mut third = [0; 20];
     file.read_at(&mut third, 40).unwrap();
-    // The second entry of the queue is as that of the third, or points to nowhere.
+    // The queue's second entry becomes a copy of the third, or points nowhere.
     for entry in [third, [0xFF; 20], [0; 20]] {
         file.write_all_at(&entry, 20).unwrap();
         let (mut found, mut next) = (Vec::new(), 0);
@@ -145,7 +145,7 @@ async fn a_damaged_entry_is_passed_over_and_never_another_message() {
     }
 }
 
-/// The log is damaged before the last checkpoint. What the error says to do must not make it worse.
+/// The log is damaged before the last checkpoint. Following the error's advice must not make it worse.
 #[tokio::test]
 async fn a_checkpoint_that_was_renamed_in_vain_can_be_renamed_back() {
     let (disk, store) = filled(SMALL, 60).await;
@@ -164,7 +164,7 @@ async fn a_checkpoint_that_was_renamed_in_vain_can_be_renamed_back() {
 #[tokio::test]
 async fn a_disk_without_room_for_queues_refuses_and_goes_on_when_there_is_some() {
     let (disk, store) = filled(SMALL, 3).await;
-    // Room in the log, which has its room already, but none for files of queues.
+    // The log's space is allocated already, but there is none for the files of queues.
     disk.state().full_for = Some("consumequeue");
     let mut refused = 0;
     for number in 3..60 {

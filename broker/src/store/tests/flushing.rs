@@ -1,5 +1,5 @@
-//! Asynchronous flush: acknowledged before it is synced, synced soon, and a power cut takes an end
-//! of the log and nothing else.
+//! Asynchronous flush: a message is acknowledged before it is synced, and is synced soon. A power cut loses only
+//! the end of the log.
 
 use signpost_testkit::wait::until_true;
 

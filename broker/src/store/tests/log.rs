@@ -1,4 +1,4 @@
-//! The log, and what it does when the disk does not go along.
+//! The log, and what it does when the disk fails, fills up or is damaged.
 
 use super::super::own::{MARK_BYTES, Mark};
 use super::*;
@@ -13,8 +13,8 @@ async fn a_batch_torn_at_any_byte_is_cut_and_nothing_before_it() {
     let start = placed[0].physical_offset.unsigned_abs();
     let bytes = message(5).encoded_bytes() + message(6).encoded_bytes() + MARK_BYTES;
     let batch = log_bytes(&whole, 0, start, bytes);
-    // What had arrived before the cut, with zeros or old bytes for the rest; and the reverse:
-    // the end had arrived, the beginning had not.
+    // The front of the batch reached the disk before the cut, and the rest is zeros or old bytes; or the
+    // reverse: the end reached the disk, and the front did not.
     for cut in 0..=bytes {
         for (fill, from_front) in [(0, true), (0xDA, true), (0, false)] {
             if fill != 0 && cut % 5 != 0 {
@@ -48,7 +48,7 @@ async fn damage_before_acknowledged_messages_is_an_error_and_changes_nothing() {
     store.close();
     // The last record of a segment has no later mark that proves it whole.
     let last_of_segment = placed.partition_point(|one| one.physical_offset < 4096) - 1;
-    // Each of: first segment, a middle one, the last; in the size, the body, the properties, a mark.
+    // Damage in the first segment, a middle one and the last; in a record's size, body and properties, and in a mark.
     for number in [1, last_of_segment, 20, 38, 39] {
         let at = placed[number].physical_offset as u64;
         let record = message(number as u32).encoded_bytes() as u64;
@@ -127,7 +127,7 @@ async fn bytes_in_a_body_that_look_like_a_mark_are_not_one() {
     forged.body = bytes.freeze();
     store.append(vec![forged]).unwrap().await.unwrap();
     let there = log_alone(&disk);
-    // Its record is torn.
+    // Tear the record whose body holds the forged mark.
     overwrite(&there, 0, offset + 4, &[0]);
     let torn = offset + 400;
     overwrite(&there, 0, torn, &vec![0; (OPTIONS.segment_bytes - torn) as usize]);
@@ -161,7 +161,7 @@ async fn a_failed_sync_ends_the_store_and_the_next_start_believes_the_disk_alone
     }
     assert!(store.failure().borrow().is_some());
     store.close();
-    // The system still shows the message, and says of every further sync that all is well.
+    // The page cache still shows the message, and every further sync reports success.
     disk.state().sync_fails = false;
     let (store, recovery) = open(&disk, OPTIONS);
     assert_eq!(recovery.messages, 3);

@@ -1,4 +1,4 @@
-//! The commit log: acknowledged means there after any crash, and nothing torn ever comes back.
+//! Tests of the commit log: an acknowledged message survives any crash, and a torn record is never read.
 
 mod copies;
 mod crash;
@@ -30,7 +30,7 @@ pub(crate) const OPTIONS: StoreOptions = StoreOptions {
     max_pending_bytes: 1 << 20,
     log_id: 0xA5A5_0001_FEED_BEEF,
     flush: Flush::Sync,
-    // Only when a test says so.
+    // Checkpoints are written only when a test asks for one.
     checkpoint_every: Duration::from_secs(3600),
     write_out_at: 1000,
     unwritten_max: 2000,
@@ -103,7 +103,7 @@ fn clean(store: &Store, now_ms: i64) -> Cleaned {
     std::thread::scope(|threads| threads.spawn(clean).join().unwrap())
 }
 
-/// Notes that what is full now is so since hour 0, and cleans when that is two hours ago.
+/// Cleans at hour 0, which starts the age of the full segments, and again at hour 2, when they have expired.
 fn clean_later(store: &Store) -> Cleaned {
     clean(store, 0);
     clean(store, 2 * HOUR_MS)
@@ -149,7 +149,7 @@ fn rebuilt(disk: &SimDisk, options: StoreOptions) -> Contents {
     store.reader().contents().unwrap()
 }
 
-/// A coin that falls the same way for the same seed.
+/// Random booleans, the same ones for the same seed.
 fn coin(seed: u64) -> impl FnMut() -> bool {
     let mut random = Random(seed);
     move || random.one_in(2)

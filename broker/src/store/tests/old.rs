@@ -1,4 +1,4 @@
-//! Retention: old segments go, with what the queues and the index have of them; a full disk.
+//! Retention: the removal of old segments with their queue and index files, and a full disk.
 
 use super::super::read::QueueBounds;
 use super::super::writer::{Writer, WriterCommand};
@@ -55,7 +55,7 @@ async fn the_age_of_a_segment_goes_on_after_a_restart_and_never_jumps() {
     store.close();
     let later = disk.copy();
     assert_eq!(clean(&open(&later, SMALL_FILES).0, 8 * HOUR_MS + 1).expired, full);
-    // The time is counted anew: nothing is older than the count.
+    // The broker's clock starts again from 0, so the segments' ages do too.
     let (store, _) = open(&disk, SMALL_FILES);
     assert_eq!(clean(&store, 1).expired, 0);
     assert_eq!(clean(&store, HOUR_MS).expired, 0);
@@ -75,7 +75,7 @@ async fn a_queue_whose_messages_have_all_gone_goes_on_where_it_was() {
         assert_eq!(read_queue(&store.reader(), 5, ALL).status, Status::NoneYet);
     };
     check(&store);
-    // Twice, so that the record of its end would have gone itself. This time the disk is completely full.
+    // A second removal also takes the record of the queue's end. This time the disk is completely full.
     send(&store, only_the_other_topic).await;
     store.checkpoint().unwrap();
     send(&store, [1]).await;

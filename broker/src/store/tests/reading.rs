@@ -84,7 +84,7 @@ async fn an_unreadable_message_is_passed_over_and_told() {
     overwrite(&disk, 0, body_at, &byte);
     disk.make_unreadable("commitlog", 0, body_at..body_at + 1);
     is_passed_over("a bad sector");
-    // A disk that is away may come back: nothing may be passed over.
+    // A disk that has failed completely may come back, so no message may be skipped.
     disk.make_unreadable("commitlog", 0, 0..u64::MAX);
     assert!(reader.read("Topic0", 0, 0, ALL, &|_| true).is_err());
     assert!(reader.by_key("Topic0", "6", 8, 0, i64::MAX).is_err());
@@ -104,7 +104,7 @@ async fn an_unreadable_queue_does_not_look_empty() {
     assert!(store.reader().read("Topic0", 0, 1_000, ALL, &|_| true).is_err());
 }
 
-/// `Aa` and `BB` have the same hash. The index tells times only to the second.
+/// `Aa` and `BB` have the same hash. The index stores times only in whole seconds.
 #[tokio::test]
 async fn a_search_by_key_finds_only_its_topic_key_and_time_and_the_latest_first() {
     let (_disk, store) = filled(StoreOptions { wall_ms: || 5000, ..OPTIONS }, 0).await;
@@ -119,7 +119,7 @@ async fn a_search_by_key_finds_only_its_topic_key_and_time_and_the_latest_first(
     assert_eq!(store.reader().store_time("Aa", 0, 0).unwrap(), Some(5000), "after an IPv6 host");
 }
 
-/// A wall clock that a test turns.
+/// A wall clock that a test sets.
 static WALL_MS: AtomicI64 = AtomicI64::new(0);
 
 #[tokio::test]
@@ -128,7 +128,7 @@ async fn a_wall_clock_that_was_set_back_finds_sensible_offsets_and_all_keys() {
     let options = StoreOptions { wall_ms, index_entries: 8, ..OPTIONS };
     let (_disk, store) = filled(options, 0).await;
     let reader = store.reader();
-    // Ahead by an hour, right, and back by twenty years, four messages of the queue each.
+    // The clock is an hour ahead, then right, then twenty years behind, for four messages of the queue each.
     let times_ms: Vec<i64> = [1_790_003_600_000, 1_790_000_000_000, 1_160_000_000_000]
         .iter()
         .flat_map(|from| (0..4).map(move |turn| from + 10_000 * turn))

@@ -20,25 +20,25 @@ pub(super) struct SimDisk(Arc<Mutex<SimState>>);
 /// What the disk holds, and how tests make it fail.
 #[derive(Clone, Default)]
 pub(super) struct SimState {
-    /// By directory and start: which of the inodes.
+    /// The index in `inodes` of each numbered file, by directory and start.
     names: BTreeMap<(String, u64), usize>,
     inodes: Vec<Inode>,
     directories: BTreeSet<String>,
-    /// Names whose removal is not sure yet.
+    /// Names whose removal is not durable yet.
     being_removed: BTreeMap<(String, u64), usize>,
     /// Small files: content, and the one that a replacement under way would give.
     small: BTreeMap<String, (Vec<u8>, Option<Vec<u8>>)>,
     /// Writes, syncs and changes of names so far.
     pub(super) operations: u64,
-    /// How many of them succeed until everything fails; None: all.
+    /// How many more operations succeed before everything fails. `None` means that all succeed.
     pub(super) operations_left: Option<u64>,
-    /// Bytes that further writes may take; None: any.
+    /// How many more bytes may be written. `None` means no limit.
     pub(super) room_bytes: Option<usize>,
-    /// Writes to files in directories that begin so find no room.
+    /// Writes to files in directories with this prefix fail as if the disk were full.
     pub(super) full_for: Option<&'static str>,
     pub(super) sync_fails: bool,
     pub(super) syncs: u64,
-    /// Syncs of files in directories that begin so do nothing.
+    /// Syncs of files in directories with this prefix do nothing.
     pub(super) ignored_syncs: Option<&'static str>,
     /// The used share of the disk. The reserve is a tenth of it. NaN makes the measurement fail.
     pub(super) used_ratio: f64,
@@ -66,7 +66,7 @@ impl SimDisk {
         state.inodes[inode].bad = bytes;
     }
 
-    /// Numbered files whose directory begins so.
+    /// The numbered files in directories with this prefix.
     pub(super) fn files(&self, directory: &str) -> Vec<(String, u64)> {
         let wanted = |name: &&(String, u64)| name.0.starts_with(directory);
         self.state().names.keys().filter(wanted).cloned().collect()
@@ -85,8 +85,8 @@ impl SimDisk {
         state.small.retain(|name, _| !Path::new(name).starts_with(directory));
     }
 
-    /// The power goes: of each sector that was not synced the old or the new content is left, as
-    /// the coin says; a removal that had not returned, and a replacement, has happened or not.
+    /// Cuts the power. For each sector that was not synced, `coin` chooses the old or the new content. It also
+    /// chooses whether each unfinished removal or replacement has happened.
     pub(super) fn power_cut(&self, mut coin: impl FnMut() -> bool) {
         let state = &mut *self.state();
         for (name, inode) in std::mem::take(&mut state.being_removed) {
@@ -167,7 +167,7 @@ impl Disk for SimDisk {
         if matches!(space, Space::Reserved(_)) && state.room_bytes.is_some() {
             return Err(io::ErrorKind::StorageFull.into());
         }
-        // The name may be there without the length.
+        // After a crash the file may exist without its length.
         state.inodes.push(Inode::default());
         let inode = state.inodes.len() - 1;
         state.names.insert(name(directory, start), inode);
