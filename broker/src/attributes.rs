@@ -1,5 +1,5 @@
-//! Attributes of topics, which RocketMQ 5 sets with request 17. The broker accepts only values that describe what it
-//! does anyway; any other would be a setting without an effect.
+//! Attributes of topics, which RocketMQ 5 sets with UPDATE_AND_CREATE_TOPIC (17). The broker accepts only values that
+//! describe what it does anyway; any other would be a setting without an effect.
 //! Source: RocketMQ `TopicAttributes`, `AttributeParser`, `AttributeUtil`.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -71,7 +71,7 @@ pub(crate) fn changed(
         }
         // The values that this broker takes, and those that only RocketMQ's brokers take.
         let (served, missing): (&[&str], &[&str]) = match name {
-            // 5.x proxies judge messages by this.
+            // RocketMQ 5 proxies check the type of each message against this attribute.
             "message.type" => {
                 (&["UNSPECIFIED", "NORMAL", "FIFO", "DELAY"], &["TRANSACTION", "MIXED"])
             }

@@ -74,7 +74,7 @@ pub enum StartError {
     Address {
         /// The option that names it, such as `listen`.
         option: &'static str,
-        /// As configured.
+        /// The address as it was configured.
         address: String,
         /// The system's error.
         source: io::Error,
@@ -100,8 +100,8 @@ impl Broker {
         Self::start_with(config, client, PortSecurity::Plain).await
     }
 
-    /// The same with a client of the name cluster that shows who this broker is, or connects over TLS. `security` says
-    /// whether the port for clients speaks TLS.
+    /// Like [`Self::start`], with the caller's client of the name cluster, which may have credentials or use TLS.
+    /// `security` says whether the port for clients speaks TLS.
     pub async fn start_with(
         config: BrokerConfig,
         client: Client,

@@ -22,11 +22,11 @@ const STRING_BYTES: usize = 96;
 /// One client, as a group's member.
 #[derive(Debug, Clone)]
 pub(crate) struct GroupClient<C> {
-    /// As tools are shown it.
+    /// What admin tools are told about this client.
     pub(crate) shown: ClientConnection,
     /// When its last heartbeat came, in ms.
     pub(crate) seen_ms: i64,
-    /// Over which the broker notifies it.
+    /// The connection over which the broker notifies this client.
     pub(crate) connection: C,
 }
 
@@ -37,7 +37,7 @@ type Subscriptions = BTreeMap<String, Subscription>;
 #[derive(Debug, SmartDefault)]
 struct ConsumerGroup<C> {
     members: Members<C>,
-    /// As the latest heartbeat has it, but for its subscriptions.
+    /// The group's settings from the latest heartbeat, without the subscriptions.
     data: ConsumerData,
     subscriptions: Subscriptions,
     /// The estimated memory of `data` and `subscriptions`.
@@ -58,7 +58,7 @@ pub(crate) struct Clients<C> {
 }
 
 impl<C: Clone> Clients<C> {
-    /// Takes a heartbeat in. Returns the consumer groups that it changed, and whether there was memory for all of it.
+    /// Applies a heartbeat. Returns the consumer groups that it changed, and whether there was memory for all of it.
     /// At the memory limit a client joins no further group, and subscriptions cannot grow.
     pub(crate) fn heartbeat(
         &mut self,
@@ -166,8 +166,8 @@ impl<C: Clone> Clients<C> {
         self.members(group, None).into_keys().collect()
     }
 
-    /// What a group wants of a topic, and whether it broadcasts. The error says, in RocketMQ's words, what its members have
-    /// not told.
+    /// A group's subscription to a topic, and whether the group broadcasts. The error says, in RocketMQ's words, whether
+    /// the group or the subscription is unknown.
     pub(crate) fn subscribed(
         &self,
         group: &str,
@@ -185,7 +185,7 @@ impl<C: Clone> Clients<C> {
         groups.map(|(name, _)| name.clone()).collect()
     }
 
-    /// A consumer group as tools are shown it.
+    /// A consumer group as admin tools see it.
     pub(crate) fn connections(&self, group: &str) -> Option<ConsumerConnections> {
         self.consumers.get(group).map(|group| ConsumerConnections {
             connection_set: shown(&group.members),
@@ -196,7 +196,7 @@ impl<C: Clone> Clients<C> {
         })
     }
 
-    /// A producer group as tools are shown it.
+    /// A producer group as admin tools see it.
     pub(crate) fn producers(&self, group: &str) -> Option<Vec<ClientConnection>> {
         self.producers.get(group).map(shown)
     }
@@ -221,7 +221,7 @@ impl<C: Clone> Clients<C> {
         meant.map(|member| (member.shown.client_id.clone(), member.connection.clone())).collect()
     }
 
-    /// Connections of producers, and of each consumer group.
+    /// The number of producer connections, and the number of connections of each consumer group.
     pub(crate) fn counts(&self) -> (usize, BTreeMap<&str, usize>) {
         let producers: BTreeSet<_> = self.producers.values().flat_map(BTreeMap::keys).collect();
         let consumers = self.consumers.iter();
@@ -258,8 +258,8 @@ impl<C: Clone> ConsumerGroup<C> {
         subscriptions.chain(settings.map(of_string)).sum()
     }
 
-    /// The latest heartbeat says which topics there are; of one topic the newest version counts.
-    /// Says whether topics came or went.
+    /// Replaces the subscriptions with those of the latest heartbeat, but keeps the newest version for each topic.
+    /// Returns whether topics were added or removed.
     fn subscribe(&mut self, data: ConsumerData, wanted: Subscriptions, bytes: usize) -> bool {
         (self.data, self.bytes) = (data, bytes);
         let changed = !self.subscriptions.keys().eq(wanted.keys());

@@ -1,10 +1,10 @@
-//! How much time has really passed. Ages and delays go by this and never by the wall clock, which
-//! may be wrong and may be set.
+//! Counts the time that has really passed. Ages and delays use this count instead of the wall clock, which
+//! may be wrong and may be changed.
 //!
 //! Within one boot of the machine the kernel counts, also while the machine sleeps and while no
-//! broker runs. A file keeps how far the count was, and in which boot. After another boot the count
-//! goes on from there: the time for which the machine was off does not count, nor does the last
-//! minute before. So what is to last for a time lasts at least as long.
+//! broker runs. A file stores the count and the boot's id. After another boot the count continues from the
+//! stored value: the time for which the machine was off does not count, nor does about the last minute before that.
+//! So a delay or a retention period may last longer than configured, but never shorter.
 
 use std::io;
 use std::path::PathBuf;
@@ -16,12 +16,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::durable;
 
-/// The count is written no more often, in ms.
+/// The shortest interval between two periodic writes of the count, in ms.
 const KEEP_EVERY_MS: i64 = 60_000;
-/// Has another content after each boot of the machine.
+/// The content of this file changes with each boot of the machine.
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 
-/// A moment, as the kernel names it.
+/// A point in time, measured from a boot of the machine.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Moment {
@@ -44,7 +44,7 @@ struct Kept {
 pub(crate) struct Clock {
     path: PathBuf,
     boot_id: String,
-    /// The count is ahead of the time since the boot by this.
+    /// The count minus the time since the boot.
     ahead_ms: i64,
     /// The count when this process began.
     pub(crate) opened_ms: i64,
@@ -53,7 +53,7 @@ pub(crate) struct Clock {
 }
 
 impl Clock {
-    /// Goes on with the count that is in the file; begins anew if there is none.
+    /// Continues from the count in the file. If the file is missing or damaged, the count starts again.
     pub(crate) fn open(path: PathBuf) -> io::Result<Self> {
         let line = durable::if_found(std::fs::read(&path))?;
         let kept = line.as_deref().and_then(durable::read_line);
@@ -76,7 +76,7 @@ impl Clock {
         self.ahead_ms + since_boot_ms()
     }
 
-    /// Writes the count down if that was not done for a minute. Blocks for file operations.
+    /// Stores the count if it was last stored a minute ago or more. Blocks for file operations.
     pub(crate) fn tick(&self) {
         let kept_ms = *self.kept_ms.lock();
         if self.now_ms() - kept_ms >= KEEP_EVERY_MS
@@ -86,7 +86,7 @@ impl Clock {
         }
     }
 
-    /// Writes the count down. Blocks for file operations.
+    /// Stores the count in the file. Blocks for file operations.
     pub(crate) fn keep(&self) -> io::Result<()> {
         let passed_ms = self.now_ms();
         let since_boot_ms = passed_ms - self.ahead_ms;
@@ -101,11 +101,12 @@ fn count(kept: Option<&Kept>, now: &Moment) -> i64 {
     let Some(Kept { passed_ms, at }) = kept else { return 1 };
     let is_same_boot = !now.boot_id.is_empty() && now.boot_id == at.boot_id;
     let since_ms = if is_same_boot { now.since_boot_ms - at.since_boot_ms } else { 0 };
-    // The count of a machine that was set back to a former state is ahead of its kernel.
+    // If the machine was restored to an earlier state, the stored time is later than the kernel's.
     passed_ms.saturating_add(since_ms.max(0)).max(1)
 }
 
-/// The wall clock, in ms since 1970. It is only shown: nothing waits for it or depends on it.
+/// The wall clock, in ms since 1970. It is shown to clients and gives new incarnations their number. A delay depends on
+/// it only for a message from before this broker last became its group's master, or from an earlier release.
 pub(crate) fn wall_ms() -> i64 {
     signpost_remoting::message::unix_ms(SystemTime::now())
 }

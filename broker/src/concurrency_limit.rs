@@ -14,7 +14,7 @@ pub(crate) struct ConcurrencyLimit {
     limit: usize,
 }
 
-/// A place and a turn, given back when dropped.
+/// One permit of `places` and one of `turns`. They are released when dropped.
 type Permits<'a> = (SemaphorePermit<'a>, SemaphorePermit<'a>);
 
 impl ConcurrencyLimit {
@@ -24,8 +24,8 @@ impl ConcurrencyLimit {
         Self { places: Semaphore::new(limit), turns: Semaphore::new(at_once), limit }
     }
 
-    /// Waits for a turn. Refused as a stock broker refuses what its thread pool has no room for;
-    /// consumers come back after a second or three, producers try another broker.
+    /// Waits for a turn. At the limit it refuses the request, as a stock broker does when its thread pool is full.
+    /// Consumers then retry after one to three seconds, and producers try another broker.
     pub(crate) async fn acquire(&self) -> Result<Permits<'_>, Refused> {
         let place = self.places.try_acquire().map_err(|_| {
             let text = format!("[OVERLOAD]system busy, {} requests are waiting", self.limit);

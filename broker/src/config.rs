@@ -1,5 +1,5 @@
-//! What a broker is started with. Each field is an option of `signpost broker`: its name, default and help text
-//! stand here and nowhere else.
+//! The configuration of a broker. Each field is an option of `signpost broker`: its name, default and help text
+//! are defined here and nowhere else.
 
 mod replication;
 
@@ -191,7 +191,7 @@ pub struct ConfigError {
 }
 
 impl StoreOptions {
-    /// What a broker has by default, for the log with this id.
+    /// A broker's default store options, for the log with this id.
     pub fn of(log_id: u64) -> Self {
         // A broker must be given these options, but none of them matters to its store.
         let required = ["broker", "--namesrv=unused", "--name=unused", "--data-dir=unused"];
@@ -200,7 +200,7 @@ impl StoreOptions {
 }
 
 impl BrokerConfig {
-    /// The options of the broker's store. `log_id` tells its commit log from all others.
+    /// The options of the broker's store. `log_id` distinguishes its commit log from all others.
     pub(crate) fn store_options(&self, log_id: u64) -> StoreOptions {
         StoreOptions {
             segment_bytes: self.segment_size,
@@ -224,7 +224,7 @@ impl BrokerConfig {
         }
     }
 
-    /// The first one is that of level 1.
+    /// The delay of each level, beginning with level 1.
     pub(crate) fn delay_levels_ms(&self) -> Vec<i64> {
         let ms = |delay: &Duration| i64::try_from(delay.as_millis()).unwrap_or(i64::MAX);
         self.delay_levels.iter().map(ms).collect()
@@ -300,7 +300,7 @@ pub(crate) mod tests {
 
     use super::*;
 
-    /// The configuration of a broker that is given only what it must be given, and these options.
+    /// The configuration of a broker that is given only the required options and `options`.
     pub(crate) fn config(options: &[&str]) -> BrokerConfig {
         let line = ["broker", "--namesrv=n:8876", "--name=broker-a", "--data-dir=data"];
         let command = BrokerConfig::command().args_override_self(true);

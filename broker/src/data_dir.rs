@@ -1,4 +1,4 @@
-//! The data directory: to which broker it belongs, which process has it open, and the number of that process.
+//! The data directory: which broker it belongs to, which process has it open, and that process's incarnation.
 
 use std::fs::File;
 use std::io;
@@ -15,7 +15,7 @@ use crate::{durable, table_file};
 /// This many former incarnations are remembered.
 const FORMER_MAX: usize = 16;
 
-/// Incarnations stay below this: JSON numbers are exact only so far.
+/// Incarnations stay below this, because larger JSON numbers are not exact.
 const INCARNATION_LIMIT: u64 = 1 << 53;
 
 /// Why a data directory cannot be used.
@@ -38,7 +38,7 @@ pub enum DataDirError {
         /// `cluster/name/id` of this broker.
         ours: String,
     },
-    /// It belongs to a member of a group. Alone it would acknowledge messages that the group's master never gets.
+    /// It belongs to a member of a group. Running alone, the broker would acknowledge messages that the master never gets.
     #[error(
         "{path} belongs to member {id} of a broker group: add --replicate. To go on without the \
          group, stop its slaves and then its master (`signpost groups` shows which that is), run \
@@ -71,28 +71,28 @@ struct Identity {
     name: String,
     /// The member id, if the broker has been in a group. Releases that know no groups refuse such a directory.
     id: u64,
-    /// It has left that group, and would join another one as a new member.
+    /// The broker has left that group, and would join another one as a new member.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     has_left: bool,
-    /// Tells this broker's commit log from every other.
+    /// Distinguishes this broker's commit log from every other.
     log_id: u64,
     /// The last incarnation that was used.
     incarnation: u64,
-    /// Those before it, the last one last.
+    /// The earlier incarnations, oldest first.
     #[serde(default)]
     former: Vec<u64>,
 }
 
-/// A data directory, and the processes that have had it. A registration of theirs is this broker's own.
+/// A data directory, and the incarnations that have used it. A registration by any of them is this broker's own.
 pub(crate) struct DataDir {
     file: PathBuf,
     identity: Mutex<Identity>,
 }
 
 impl DataDir {
-    /// Opens or makes the directory and begins a new incarnation: one above the last, or the wall
-    /// clock in ms if that is more. So a new directory is mostly above a lost one; if it is not, the
-    /// lease keeper finds out. This process has the directory to itself until the returned file is closed.
+    /// Opens or creates the directory and begins a new incarnation: one above the last, or the wall clock in ms if that
+    /// is more. So a new directory usually gets a higher incarnation than a lost one had; if not, the lease keeper
+    /// finds out. This process has the directory to itself until the returned file is closed.
     pub(crate) fn open(config: &BrokerConfig, now_ms: u64) -> Result<(Self, File), DataDirError> {
         let path = &config.data_dir;
         durable::create_directory(path).map_err(|error| io_error(path, error))?;
@@ -130,7 +130,7 @@ impl DataDir {
         Ok((Self { file, identity: Mutex::new(identity) }, lock))
     }
 
-    /// This process: above every former one. Durable before anybody sees it.
+    /// The current incarnation. It is higher than every former one, and is on disk before anybody sees it.
     pub(crate) fn incarnation(&self) -> u64 {
         self.identity.lock().incarnation
     }
@@ -145,7 +145,7 @@ impl DataDir {
         self.identity.lock().log_id
     }
 
-    /// The broker, under its member id or 0.
+    /// The broker's identity. Its id is the member id, or 0 outside a group.
     pub(crate) fn broker(&self) -> BrokerIdentity {
         let Identity { cluster, name, id, has_left, .. } = self.identity.lock().clone();
         BrokerIdentity { cluster, name, id: if has_left { 0 } else { id } }
@@ -175,7 +175,7 @@ impl Incarnations for DataDir {
     }
 }
 
-/// The number that tells the commit log of a data directory from others, for reading it offline.
+/// Reads the id of a data directory's commit log, which is needed to read that log offline.
 pub fn log_id(data_dir: &Path) -> Result<u64, DataDirError> {
     let file = data_dir.join("identity.json");
     Ok(read(&file)?.ok_or_else(|| io_error(&file, io::ErrorKind::NotFound.into()))?.log_id)
@@ -230,7 +230,7 @@ mod tests {
         }
         let former = DataDir::open(&config, 0).unwrap().0.former();
         assert_eq!((former.len(), former[FORMER_MAX - 1]), (FORMER_MAX, 5001 + FORMER_MAX as u64));
-        // It goes on under a higher one: so do those after it.
+        // After a process has raised its incarnation, later processes are above the raised one.
         DataDir::open(&config, 0).unwrap().0.rise(1 << 50).unwrap();
         let next = DataDir::open(&config, 0).unwrap().0;
         assert_eq!(next.incarnation(), (1 << 50) + 1);

@@ -33,7 +33,7 @@ pub(crate) struct Deletions(TableFile<DeletionTable>);
 
 impl Deletions {
     /// Reads the table, and forgets the deletions that are not in this part of the log: no message before them is left,
-    /// or a power cut has taken them with the end of the log.
+    /// or a power cut has lost them with the end of the log.
     pub(crate) fn open(path: PathBuf, log_start: u64, log_end: u64) -> io::Result<Self> {
         let forget = |table: &mut DeletionTable| {
             let before = table.deleted_at.len();
@@ -59,7 +59,7 @@ impl Deletions {
 
     /// Whether the topic was deleted after the message at this physical offset was stored.
     pub(crate) fn is_deleted_since(&self, topic: &str, physical_offset: i64) -> bool {
-        // `!` follows the blank, and every character of a topic's name follows `!`.
+        // In byte order `!` comes right after the space, and before every character of a topic's name.
         let of_topic = topic.to_owned()..format!("{topic}!");
         self.0.look().deleted_at.range(of_topic).any(|(_, at)| physical_offset < *at)
     }
@@ -80,7 +80,7 @@ mod tests {
         assert_eq!(deleted(), [true, true]);
         deletions.forget_from(150).await.unwrap();
         assert_eq!(deleted(), [true, false]);
-        // A power cut takes the next deletion. It stays forgotten when the log grows past its offset again.
+        // A power cut loses the next deletion. It stays forgotten when the log grows past its offset again.
         deletions.add("T", 200).await.unwrap();
         for log_end in [150, 250] {
             let next = Deletions::open(dir.path().join("deleted"), 0, log_end).unwrap();

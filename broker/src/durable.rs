@@ -1,4 +1,4 @@
-//! Small files that are either as before or as after, whatever happens in between, and lines with a checksum.
+//! Small files that are replaced atomically, even across a crash, and lines with a checksum.
 
 use std::fs::File;
 use std::io::{self, Write as _};
@@ -7,7 +7,7 @@ use std::path::Path;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// Length of the checksum, in hexadecimal, and of the blank behind it.
+/// Length of the checksum, in hexadecimal, and of the space after it.
 const CRC_BYTES: usize = 9;
 
 /// Replaces a file: a new one is written and synced beside it, then renamed over it, and the
@@ -53,7 +53,7 @@ pub(crate) fn if_found<T>(outcome: io::Result<T>) -> io::Result<Option<T>> {
     }
 }
 
-/// A line of text, with its end, that holds JSON and a checksum of it: it is read as it was written, or not at all.
+/// Encodes a value as one line: checksum, JSON and newline. The line is read as it was written, or not at all.
 pub(crate) fn checked_line<T: Serialize>(value: &T) -> io::Result<Vec<u8>> {
     let text = serde_json::to_vec(value)?;
     let mut line = format!("{:08x} ", crc32fast::hash(&text)).into_bytes();
@@ -62,7 +62,7 @@ pub(crate) fn checked_line<T: Serialize>(value: &T) -> io::Result<Vec<u8>> {
     Ok(line)
 }
 
-/// What a line holds; none if it is not whole.
+/// Decodes a line of [`checked_line`]. Returns `None` if it is incomplete or damaged.
 pub(crate) fn read_line<T: DeserializeOwned>(line: &[u8]) -> Option<T> {
     let (crc, text) = line.strip_suffix(b"\n")?.split_at_checked(CRC_BYTES)?;
     let crc = std::str::from_utf8(crc).ok()?.strip_suffix(' ')?;

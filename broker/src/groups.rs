@@ -88,7 +88,7 @@ impl Groups {
         self.file.set(name, None).await
     }
 
-    /// Makes the groups those of a master, which has checked them.
+    /// Replaces the groups with those of a master, which has checked them.
     pub(crate) async fn replace(&self, groups: GroupsByName) -> Result<(), Refused> {
         self.file.replace(|table| table.groups = groups).await
     }

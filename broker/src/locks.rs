@@ -1,11 +1,11 @@
-//! Queues that ordered consumers have to themselves, each for a minute since it was last asked
-//! for. Pure: time is an argument. Source: RocketMQ `RebalanceLockManager`.
+//! Exclusive locks of ordered consumers on queues. A lock lasts for a minute after its last renewal.
+//! Pure: time is an argument. Source: RocketMQ `RebalanceLockManager`.
 
 use std::collections::BTreeMap;
 
 use signpost_remoting::body::{LockBatch, QueueRef};
 
-/// A lock that is not asked for again ends after this. RocketMQ: 60 s; clients ask every 20 s.
+/// A lock that is not renewed expires after this time. RocketMQ: 60 s; clients renew every 20 s.
 pub(crate) const LOCK_MS: i64 = 60_000;
 /// The maximum number of locks; beyond it none is given.
 const LOCKS_MAX: usize = 100_000;
@@ -23,7 +23,7 @@ pub(crate) struct QueueLocks {
 }
 
 impl QueueLocks {
-    /// Gives the client the queues that no other has. Returns those that it now has.
+    /// Locks for the client those queues of the batch that no other client holds, and returns them.
     pub(crate) fn acquire(&mut self, batch: LockBatch, now_ms: i64) -> Vec<QueueRef> {
         let LockBatch { client_id, consumer_group, mut mq_set } = batch;
         mq_set.retain(|queue| {
@@ -41,7 +41,7 @@ impl QueueLocks {
         mq_set
     }
 
-    /// Takes the client's locks on these queues back; those of others stay.
+    /// Releases the client's locks on these queues. Locks of other clients stay.
     pub(crate) fn release(&mut self, batch: LockBatch) {
         for queue in batch.mq_set {
             let key = (batch.consumer_group.clone(), queue);
@@ -51,7 +51,7 @@ impl QueueLocks {
         }
     }
 
-    /// Whether a group has any queue to itself now, so that it consumes in order.
+    /// Whether a group holds any lock now, which means that it consumes in order.
     pub(crate) fn is_ordered(&self, group: &str, now_ms: i64) -> bool {
         // No queue comes before this one.
         let first = QueueRef { queue_id: i32::MIN, ..QueueRef::default() };
@@ -60,7 +60,6 @@ impl QueueLocks {
         theirs.any(|(_, lock)| lock.until_ms > now_ms)
     }
 
-    /// Forgets what has ended.
     pub(crate) fn expire(&mut self, now_ms: i64) {
         self.locks.retain(|_, lock| lock.until_ms > now_ms);
     }
@@ -92,7 +91,7 @@ mod tests {
         assert_eq!(locks.acquire(batch("b", "g", &[1]), 2), [], "not b's to give back");
         locks.release(batch("a", "g", &[1]));
         assert_eq!(locks.acquire(batch("b", "g", &[1]), 3), [queue(1)]);
-        // a asks again in time, and then no more.
+        // Client `a` renews its lock once in time, and never again.
         assert_eq!(locks.acquire(batch("a", "g", &[0]), 50_000), [queue(0)]);
         assert_eq!(locks.acquire(batch("b", "g", &[0]), 109_999), []);
         assert_eq!(locks.acquire(batch("b", "g", &[0]), 110_000), [queue(0)]);

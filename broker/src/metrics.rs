@@ -34,7 +34,7 @@ use crate::statistics::{Counted, Statistics, Times, Unit};
 /// Names and values that tell the series of a metric apart.
 type Labels<const N: usize> = [(&'static str, String); N];
 
-/// Rates are of at least this long.
+/// Rates are measured over at least this time.
 const RATE_MS: u64 = 1_000;
 /// The content type of OpenMetrics.
 const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
@@ -139,8 +139,8 @@ impl Metrics {
         self.groups_gave_back.add(&in_topic(topic, group), 1, bytes, || self.elapsed_ms());
     }
 
-    /// What has passed, by RocketMQ's name of the statistics and of what they are about; none if
-    /// there is nothing under these names.
+    /// The traffic for RocketMQ's name of a statistic and its key (a topic, or `topic@group`). Returns `None` if
+    /// the name or the key is unknown.
     pub(crate) fn passed(&self, name: &str, key: &str) -> Option<PassedSince> {
         use Unit::{Bytes, Messages};
         let now_ms = self.elapsed_ms();
@@ -156,18 +156,18 @@ impl Metrics {
         }
     }
 
-    /// Messages of a topic that a group has been handed a second, in the last minute.
+    /// Messages of a topic per second that a group has received, in the last minute.
     pub(crate) fn consumed_a_second(&self, topic: &str, group: &str) -> f64 {
         let passed = self.passed("GROUP_GET_NUMS", &in_topic(topic, group));
         passed.map_or(0.0, |passed| passed.stats_minute.tps)
     }
 
-    /// Messages stored in a topic a second, in the last minute.
+    /// Messages per second that were stored in a topic, in the last minute.
     pub(crate) fn stored_a_second(&self, topic: &str) -> f64 {
         self.passed("TOPIC_PUT_NUMS", topic).map_or(0.0, |passed| passed.stats_minute.tps)
     }
 
-    /// To be called every ten seconds, so that the windows can forget what is older.
+    /// Must be called every ten seconds, so that the time windows can drop older counts.
     pub(crate) fn note(&self) {
         let now_ms = self.elapsed_ms();
         self.broker_put.note(now_ms);
@@ -187,8 +187,8 @@ impl Metrics {
         self.dead_letters.add([("consumer_group", group.to_owned())], 1, 0);
     }
 
-    /// How often something has happened a second since the last question: messages stored, messages handed out, pulls that
-    /// found messages, pulls that did not. Questions within a second get the same answer.
+    /// Rates per second since the last call: messages stored, messages delivered, pulls that found messages, pulls that
+    /// did not. Calls within one second get the same answer.
     pub(crate) fn rates(&self) -> [f64; 4] {
         let mut last = self.rates.lock();
         let now_ms = self.elapsed_ms();
@@ -205,7 +205,7 @@ impl Metrics {
     }
 }
 
-/// RocketMQ's name for a group's share in a topic.
+/// RocketMQ's key for the statistics of a group in a topic.
 fn in_topic(topic: &str, group: &str) -> String {
     format!("{topic}@{group}")
 }
@@ -228,7 +228,7 @@ pub(crate) async fn serve(listener: TcpListener, service: Weak<Service>, stop: C
     }
 }
 
-/// Scrapes take turns. They do not wait among the consumers' reads, or an overloaded broker would have no metrics.
+/// Scrapes run one at a time. They do not queue with the consumers' reads, or an overloaded broker would have no metrics.
 async fn answer(State((service, turns)): State<(Weak<Service>, Arc<AsyncMutex<()>>)>) -> Response {
     let turn = turns.lock_owned().await;
     let Some(service) = service.upgrade() else {

@@ -27,7 +27,7 @@ use crate::topics::{Topic, TopicFile};
 
 /// One lookup waits at most this long for the name cluster.
 pub(crate) const LOOKUP_TIMEOUT: Duration = Duration::from_millis(500);
-/// The same for a lookup that no send has asked for. A linearizable read at distant replicas takes several round trips.
+/// The timeout of a lookup that no send has asked for. A linearizable read at distant replicas takes several round trips.
 pub(crate) const BACKGROUND_TIMEOUT: Duration = Duration::from_secs(1);
 /// Two lookups of the same topic begin at least this far apart.
 const LOOKUP_INTERVAL: Duration = Duration::from_millis(20);
@@ -244,7 +244,7 @@ impl NameCluster {
             && (self.cut_off_in.load(Ordering::Acquire) != epoch || self.holds_lease())
     }
 
-    /// Forgets what held only in an earlier mastership. As a slave, this broker may have lost topics that it had created.
+    /// Forgets the state of an earlier mastership. As a slave, this broker may have lost topics that it had created.
     pub(crate) fn begin_mastership(&self, has_topic: impl Fn(&str) -> bool) {
         self.cut_off_in.store(NEVER, Ordering::Release);
         self.unconfirmed.change(|topics| topics.retain(|topic| has_topic(topic)));

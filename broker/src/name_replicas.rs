@@ -1,5 +1,5 @@
-//! The replicas of the name cluster that this broker has learnt of, kept on its disk: after a restart it finds
-//! the cluster although all those that it is configured with may have been replaced.
+//! The replicas of the name cluster that this broker has learnt of, kept on its disk. So after a restart it finds
+//! the cluster even if all the replicas in its configuration have been replaced.
 
 use std::io;
 use std::path::PathBuf;
@@ -12,13 +12,13 @@ use tokio::time::sleep;
 
 use crate::table_file;
 
-/// How often the client is asked whom it knows.
+/// How often the client's list of replicas is compared with the file.
 const LOOK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// What the file holds.
 #[derive(Debug, Default, Clone, PartialEq, Serialize, Deserialize)]
 struct ReplicaList {
-    /// Those that the broker was configured with when it learnt of the others.
+    /// The replicas in the broker's configuration at the time when it learnt of `replicas`.
     given: Vec<String>,
     replicas: Vec<String>,
 }
@@ -27,8 +27,8 @@ struct ReplicaList {
 pub(crate) fn remember(path: PathBuf, client: Client) -> io::Result<impl Future<Output = ()>> {
     let mut on_disk: ReplicaList = table_file::read(&path, "list of the name cluster's replicas")?;
     let given = client.replicas();
-    // A broker that was given other replicas is to join another cluster, and must not come back to this one when that
-    // cannot be reached.
+    // A broker that was given other replicas is meant to join another cluster. It must not return to the former cluster
+    // when the new one cannot be reached.
     if given.iter().any(|one| on_disk.given.contains(one) || on_disk.replicas.contains(one)) {
         client.add_known_members(&on_disk.replicas);
     }

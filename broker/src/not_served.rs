@@ -1,4 +1,4 @@
-//! What this broker does not have, and how it says so: at once, by name, and with what to do
+//! The features that this broker lacks. A request for one is refused at once, with the feature's name and what to do
 //! instead. Users find the same list in `docs/BROKER.md`.
 
 use signpost_remoting::request::*;
@@ -11,33 +11,33 @@ pub(crate) struct Missing(&'static str);
 
 /// Half messages, which a producer commits or rolls back.
 pub(crate) const TRANSACTIONS: Missing = Missing("transactions: send to an Apache RocketMQ broker");
-/// Messages that their sender waits for an answer to.
+/// Messages whose sender waits for a reply.
 pub(crate) const REQUEST_REPLY: Missing =
     Missing("request-reply: send the reply to a topic that the requester reads");
 /// Messages that the broker hands out one by one: what gRPC clients and 5.x proxies use.
 const POP: Missing = Missing("POP consumers: use a push, pull or lite pull consumer");
 /// Expressions over the properties of messages.
 pub(crate) const SQL92: Missing = Missing("SQL92 filters: filter by tags");
-/// Messages to be delivered at any time.
+/// Messages to be delivered at a time that the sender chooses.
 pub(crate) const TIMERS: Missing = Missing("timer messages: use a delay level");
 /// Batches that are stored as one record, as in a stock broker's `BatchCQ`.
 pub(crate) const WRAPPED_BATCHES: Missing = Missing("wrapped batches: clear sysFlag's bits 0xC0");
-/// Topics whose queues stay what they are while they move between brokers.
+/// Topics whose queues keep their identity when they move between brokers.
 const STATIC_TOPICS: Missing = Missing("static topics: make an ordinary topic");
 /// Users and what they may do.
 const ACCESS_CONTROL: Missing = Missing("access control: let only trusted hosts reach it");
-/// Properties that change while it runs.
+/// Settings that change while the broker runs.
 const LIVE_CONFIGURATION: Missing =
     Missing("a configuration that changes while it runs: restart it with other options");
 
 impl Missing {
-    /// The refusal of what needs it.
+    /// Refuses a request that needs this feature.
     pub(crate) fn refused(&self, code: i32) -> Refused {
         Refused::new(code, format!("Signpost's own broker does not have {}", self.0))
     }
 }
 
-/// The answer to a request that nobody here serves.
+/// The answer to a request whose code this broker does not serve.
 pub(crate) fn answer(code: i32) -> RemotingCommand {
     let missing = match code {
         END_TRANSACTION | RESUME_CHECK_HALF_MESSAGE => &TRANSACTIONS,

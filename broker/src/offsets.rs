@@ -1,7 +1,7 @@
-//! How far each group has come in each queue, persisted in RocketMQ's `consumerOffset.json`.
+//! Each group's offset in each queue, persisted in RocketMQ's `consumerOffset.json`.
 //!
-//! The file is replaced whole: one write for all who wait for it, and
-//! otherwise every [`FLUSH_EVERY`]. Source: RocketMQ `ConsumerOffsetManager`.
+//! The file is replaced whole. All callers that wait for it share one write; if nobody waits,
+//! changes are written every [`FLUSH_EVERY`]. Source: RocketMQ `ConsumerOffsetManager`.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -22,12 +22,12 @@ use crate::refused::Refused;
 use crate::store::read::Reader;
 use crate::table_file::{self, TableVersion};
 
-/// Offsets that nobody waits for are on disk after at most this. RocketMQ: 5 s.
+/// An offset that nobody waits for is written after at most this time. RocketMQ: 5 s.
 const FLUSH_EVERY: Duration = Duration::from_secs(5);
 /// The pause after a write, for each offset in the file: 100 ms for a full table. Without it, a few hundred consumers would
 /// keep the broker writing a large file all the time.
 const PAUSE_PER_OFFSET: Duration = Duration::from_nanos(500);
-/// The maximum number of offsets; beyond it none is taken for a further queue.
+/// The maximum number of offsets. At this limit an offset for a further queue is refused.
 const OFFSETS_MAX: usize = 200_000;
 const FREE_OFFSETS: &str = "`mqadmin deleteSubGroup -r true` removes an unused group's offsets";
 /// Stands between topic and group in the file's keys; names cannot contain it.
@@ -77,7 +77,7 @@ impl OffsetsState {
 pub(crate) struct Offsets {
     path: PathBuf,
     state: Mutex<OffsetsState>,
-    /// Whether there may be any resets: pulls ask each time.
+    /// Whether there may be any resets. Every pull asks, so this is read without the lock.
     has_resets: AtomicBool,
     awaited: Notify,
     /// Cancelled when [`Self::run`] has ended or was dropped.
@@ -108,7 +108,7 @@ impl Offsets {
         found.into_iter().map(|(topic, _, queues)| (topic, queues)).collect()
     }
 
-    /// Topic, group and the offsets by queue, for each topic and group that is meant.
+    /// Topic, group and the offsets by queue, for each topic and group that `is_meant` accepts.
     pub(crate) fn matching(
         &self,
         is_meant: impl Fn(&str, &str) -> bool,
@@ -121,8 +121,8 @@ impl Offsets {
         split.collect()
     }
 
-    /// Sets an offset; it is seen at once. Nothing is set while the group does not know yet that
-    /// it is to go on from somewhere else.
+    /// Sets an offset, which is visible at once. The call is ignored while the queue has a reset that the group
+    /// has not been told of yet.
     pub(crate) fn commit(
         &self,
         group: &str,
@@ -137,7 +137,7 @@ impl Offsets {
         state.set(key, queue_id, offset)
     }
 
-    /// Lets a group go on from these offsets: its members learn of it at their next pulls. Source:
+    /// Resets a group to these offsets: its members learn of it at their next pulls. Source:
     /// RocketMQ 5 `assignResetOffset`.
     pub(crate) fn reset(
         &self,
@@ -157,7 +157,7 @@ impl Offsets {
         Ok(())
     }
 
-    /// Where a group was set to in a queue, if its member there does not know of it yet.
+    /// The offset to which a group was reset in a queue, if the member that reads the queue has not been told yet.
     pub(crate) fn reset_of(&self, group: &str, topic: &str, queue_id: i32) -> Option<i64> {
         if !self.has_resets.load(Ordering::Acquire) {
             return None;
@@ -165,7 +165,7 @@ impl Offsets {
         self.state.lock().table.resets.get(&key(topic, group))?.get(&queue_id).copied()
     }
 
-    /// The same; the caller tells the member.
+    /// Like `reset_of`, but also removes the reset. The caller must tell the member.
     pub(crate) fn take_reset(&self, group: &str, topic: &str, queue_id: i32) -> Option<i64> {
         let state = &mut *self.state.lock();
         let key = key(topic, group);
@@ -259,7 +259,7 @@ impl Offsets {
         json::standard(&Versioned { data_version: TableVersion::default(), table })
     }
 
-    /// Takes over a master's table, unless offsets were forgotten or reset since it was asked for: it may undo that.
+    /// Adopts a master's table, unless offsets were forgotten or reset since it was requested: the table might undo that.
     pub(crate) fn replace(&self, table: OffsetTable, generation: u64) {
         let mut state = self.state.lock();
         if state.generation == generation && state.table != table {

@@ -21,7 +21,7 @@ impl Refused {
         Self { code, remark: remark.into() }
     }
 
-    /// With RocketMQ's code for errors that have none of their own.
+    /// A refusal with SYSTEM_ERROR, RocketMQ's code for errors that have no code of their own.
     pub(crate) fn system(remark: impl Into<String>) -> Self {
         Self::new(response::SYSTEM_ERROR, remark)
     }
@@ -60,7 +60,7 @@ macro_rules! system_errors {
     };
 }
 
-// As RocketMQ answers what its decoders throw.
+// RocketMQ also answers SYSTEM_ERROR when its decoders throw.
 system_errors!(HeaderError, BodyError, MessageError);
 
 /// The store refused a message, which is surely not stored.

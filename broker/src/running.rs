@@ -1,4 +1,4 @@
-//! A broker at work: what it does besides answering requests, and the order of its end.
+//! A running broker: what it does besides answering requests, and the order in which it stops.
 //!
 //! A stop: take no more messages, unregister, answer the requests that are under way, store what is queued, write the
 //! tables, exit.
@@ -23,13 +23,13 @@ use crate::requests::{Requests, membership, topics_for_slaves};
 use crate::service::Service;
 use crate::topic_reports::report_topics;
 
-/// How often the broker looks for silent clients and old messages. RocketMQ: 10 s both.
+/// How often the broker looks for silent clients and old messages. RocketMQ does both every 10 s.
 const UPKEEP_EVERY: Duration = Duration::from_secs(10);
 
 pub(crate) enum RegistrationMode {
-    /// Once, as the only broker of its name.
+    /// The broker registers once, as the only broker of its name.
     Alone(LeaseKeeper),
-    /// For each role that it gets in its group.
+    /// The broker registers again for each role that it gets in its group.
     InGroup(Box<Member>),
 }
 
@@ -97,7 +97,7 @@ pub(crate) async fn run(
             Exit::Failed("a part of this broker has panicked; start it again".to_owned())
         }
         () = stop.cancelled() => Exit::Stopped { unregistered: false },
-        // It returns only after `stop_serving`.
+        // The server returns only after `stop_serving` is cancelled.
         () = &mut serving => Exit::Stopped { unregistered: false },
     };
     service.stopping.store(true, Ordering::Relaxed);
@@ -163,7 +163,7 @@ fn start_background(
     tasks
 }
 
-/// Now and then notes the statistics, and removes obsolete counters, expired locks, silent clients and old messages.
+/// Periodically records the statistics, and removes obsolete counters, expired locks, silent clients and old messages.
 /// Source: RocketMQ `ClientHousekeepingService`.
 async fn upkeep(service: Arc<Service>, stop: CancellationToken) {
     let mut ticks = interval(UPKEEP_EVERY);
@@ -210,7 +210,7 @@ async fn close(service: Arc<Service>) {
 /// Why a broker has ended.
 #[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
 pub enum Exit {
-    /// It was asked to.
+    /// It was asked to stop.
     #[display("{}", match unregistered {
         true => "stopped and unregistered",
         false => "stopped; the name cluster was not reached, the registration expires",

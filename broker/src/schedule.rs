@@ -1,8 +1,9 @@
 //! Delayed messages: how they wait until they are due, and are then stored again in the topic that they were sent to.
 //!
 //! They wait in a topic of the broker's own, which has a queue for each delay level. A message carries the time at which
-//! it began to wait, by the broker's own clock (`clock.rs`), so the wall clock does not matter. After a reboot, whose
-//! duration the clock lacks, it waits no longer than its delay from the start of the broker on.
+//! it began to wait, by the broker's own clock (`clock.rs`). That clock misses the time that a reboot takes, so after a
+//! reboot a message waits at most its delay, counted from the broker's start. The wall clock is used only for messages
+//! from before this broker last became its group's master, or from an earlier release.
 //!
 //! The progress of each level is on disk at most a second later. So a crash loses nothing, and the messages of the last
 //! second may be delivered twice. Source: RocketMQ `ScheduleMessageService`.
@@ -34,13 +35,13 @@ const WHAT: &str = "table of delay levels' progress";
 const WRITE_EVERY: Duration = Duration::from_secs(1);
 /// A level whose delivery failed is tried again after this.
 const AGAIN_MS: i64 = 1_000;
-/// A level whose next message is not confirmed yet is looked at again after this.
+/// A level whose next message is not confirmed yet is checked again after this.
 const UNCONFIRMED_MS: i64 = 20;
 /// How often the clock is read while messages wait: a timer stands still while the machine sleeps.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 /// How long to wait while there are no delayed messages; an arrival ends it.
 const IDLE: Duration = Duration::from_secs(3600);
-/// Delivered at once, at most.
+/// The limits of one batch of deliveries.
 const BATCH: Limits = Limits { messages: 256, bytes: 4 * 1024 * 1024 };
 
 /// The next offset to deliver of each level's queue, in the format of RocketMQ's `delayOffset.json`.
@@ -79,7 +80,7 @@ impl Schedule {
         Ok(Self { path, levels_ms, clock, started, taken_over: Mutex::default() })
     }
 
-    /// How far each level has come, by the file.
+    /// The delivery progress of each level, as stored in the file.
     pub(crate) fn progress(&self) -> Result<DeliveryProgress, Refused> {
         table_file::read(&self.path, WHAT).map_err(|error| Refused::system(error.to_string()))
     }
@@ -98,7 +99,7 @@ impl Schedule {
         Ok(())
     }
 
-    /// The log offset of the oldest message that is not delivered yet, by the file. It may be older than the retention
+    /// The log offset of the oldest undelivered message, according to the file. It may be older than the retention
     /// if the broker was stopped, or could not store anything. Blocks for file operations.
     pub(crate) fn first_waiting(&self, reader: &Reader) -> Option<u64> {
         let progress = self.progress().unwrap_or_default().offset_table;
@@ -191,7 +192,7 @@ impl Service {
         // An earlier process, or a former master, may have had more levels.
         let end = |level| self.reader.stored_bounds(SCHEDULE_TOPIC, queue_of(level)).max_offset;
         let last_used = (1..=DELAY_LEVELS_MAX).rfind(|level| end(*level) > 0).unwrap_or(0);
-        // When each level has to be looked at again; None: when a message arrives.
+        // When each level must be checked again. `None` means: when a message arrives.
         let mut due: Vec<Option<i64>> = vec![None; self.schedule.levels_ms.len().max(last_used)];
         while !stop.is_cancelled() {
             for (level, due) in (1..).zip(&mut due) {
@@ -225,7 +226,7 @@ impl Service {
         self.write_progress(&progress).await;
     }
 
-    /// Delivers the messages of a level that are due, at most a batch. Returns when the level has to be looked at
+    /// Delivers the messages of a level that are due, at most a batch. Returns when the level must be checked
     /// again; `None` means when a message arrives for it.
     async fn deliver(
         self: &Arc<Self>,
@@ -257,7 +258,7 @@ impl Service {
             return Ok(soon.filter(|_| from < stored.max_offset));
         };
         let (mut handed_over, mut reached) = (Vec::new(), batch.next_offset);
-        // At once if there are more messages.
+        // The level is due again at once if it has more messages.
         let is_behind = batch.next_offset < batch.max_offset;
         let mut next_due =
             is_behind.then(|| self.clock.now_ms()).or(soon.filter(|_| reached < stored.max_offset));
@@ -325,7 +326,7 @@ impl Service {
         let (path, progress) = (self.schedule.path.clone(), progress.clone());
         let log = self.reader.clone();
         let write = move || {
-            // With `--flush async` a power cut could otherwise take a delivered message and leave its progress.
+            // With `--flush async` a power cut could otherwise lose a message that the progress counts as delivered.
             log.sync().map_err(io::Error::other)?;
             table_file::write(&path, &progress)
         };

@@ -37,14 +37,14 @@ use crate::topics::{Topic, TopicFile, TopicTable, topic_of};
 pub(crate) struct Service {
     pub(crate) config: BrokerConfig,
     pub(crate) data_dir: Arc<DataDir>,
-    /// Delays, locks and leases of clients are measured by this clock, and never by the wall clock.
+    /// Delays, locks and leases of clients are measured by this clock instead of the wall clock.
     pub(crate) clock: Arc<Clock>,
     pub(crate) store: Store,
     pub(crate) reader: Reader,
     /// `None` means that the broker is in no group.
     pub(crate) replication: Option<Arc<Replication>>,
-    /// A consumer that is more bytes behind the end of the log is served by a slave. `None` means that only masters are
-    /// suggested.
+    /// A consumer that is more than this many bytes behind the end of the log is served by a slave. `None` means that only
+    /// masters are suggested.
     pub(crate) slave_reads_behind: Option<u64>,
     pub(crate) topics: TopicFile,
     pub(crate) attributes: TopicAttributes,
@@ -88,7 +88,7 @@ impl Service {
         worked.unwrap_or_else(|error| Err(Refused::system(error.to_string())))
     }
 
-    /// The same for one read of the store.
+    /// Like `blocking`, for one read of the store.
     pub(crate) async fn reading<T: Send + 'static>(
         self: &Arc<Self>,
         read: impl FnOnce(&Reader) -> Result<T, StoreError> + Send + 'static,
@@ -96,7 +96,7 @@ impl Service {
         self.blocking(|service| read(&service.reader).map_err(Refused::not_read)).await
     }
 
-    /// A topic. Refuses one that does not exist, and a queue that consumers cannot read.
+    /// Returns a topic. Refuses one that does not exist, and a queue that consumers cannot read.
     pub(crate) fn readable(&self, topic: &str, queue_id: Option<u32>) -> Result<Topic, Refused> {
         let found = self.topics.get(topic).ok_or_else(|| Refused::no_topic(topic))?;
         match queue_id {
@@ -108,7 +108,7 @@ impl Service {
         }
     }
 
-    /// Changes the offsets of a topic, unless it was deleted meanwhile. The next topic of its name would begin at them.
+    /// Changes a topic's offsets, unless it was deleted meanwhile: a later topic of that name would inherit them.
     pub(crate) fn change_offsets(
         &self,
         topic: &str,

@@ -1,5 +1,5 @@
-//! How much has passed in the last minute, hour and day, by topic and by group: what dashboards and
-//! the exporter show (315). Pure: time is an argument, in ms by a clock that only goes forward.
+//! The traffic of the last minute, hour and day, by topic and by group, which dashboards and the exporter fetch
+//! with VIEW_BROKER_STATS_DATA (315). Pure: time is an argument, in ms by a monotonic clock.
 //! Source: RocketMQ `StatsItem`, `BrokerStatsManager`.
 
 use std::collections::{HashMap, VecDeque};
@@ -10,17 +10,17 @@ use std::time::Duration;
 use parking_lot::{Mutex, RwLock};
 use signpost_remoting::body::stats::{Passed, PassedSince};
 
-/// Totals are noted this often, at most.
+/// The shortest interval between two samples of the totals.
 const NOTE_EVERY_MS: u64 = 10_000;
 const HOUR_MS: u64 = 3_600_000;
 const DAY_MS: u64 = 24 * HOUR_MS;
-/// For the last minute, hour and day: the time between two notes, and how far the window reaches back.
+/// For the last minute, hour and day: the time between two samples, and how far the window reaches back.
 const WINDOWS: [(u64, u64); 3] = [(NOTE_EVERY_MS, 60_000), (600_000, HOUR_MS), (HOUR_MS, DAY_MS)];
-/// The maximum number of topics, and of groups in topics, that are counted apart.
+/// The maximum number of topics, or of pairs of topic and group, that have counters of their own.
 const KEYS_MAX: usize = 10_000;
 /// A longer name is not counted. It can only come from a message's property, not from a topic and a group.
 const KEY_BYTES_MAX: usize = 1024;
-/// Ends of the steps, in ms, and their names; what takes longer than all has the last name.
+/// The histogram's buckets: the upper bound in ms, and RocketMQ's name.
 const STEPS: [(u64, &str); 13] = [
     (0, "[<=0ms]"),
     (10, "[0~10ms]"),
@@ -37,24 +37,24 @@ const STEPS: [(u64, &str); 13] = [
     (u64::MAX, "[10s~]"),
 ];
 
-/// What has passed since the start, as it was at a time.
+/// A sample of the counters since the start, taken at `at_ms`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Totals {
     at_ms: u64,
     pub(crate) messages: u64,
     pub(crate) bytes: u64,
-    /// Requests: several messages may pass in one.
+    /// The number of requests. One request may carry several messages.
     pub(crate) times: u64,
 }
 
-/// Of one topic, one group in a topic, or the broker.
+/// The traffic counters of one topic, of one group in a topic, or of the whole broker.
 #[derive(Debug)]
 pub(crate) struct Counted {
     messages: AtomicU64,
     bytes: AtomicU64,
     times: AtomicU64,
-    /// For each of [`WINDOWS`], the totals at a few moments of the past. The first is the last one that is at least as
-    /// old as the window is long, or the oldest. There always is one.
+    /// For each of [`WINDOWS`], past samples of the totals; never empty. The first is the newest sample that is at least
+    /// as old as the window is long, or the oldest sample if none is that old.
     notes: Mutex<[VecDeque<Totals>; 3]>,
 }
 
@@ -71,7 +71,7 @@ impl Counted {
         Self { messages: 0.into(), bytes: 0.into(), times: 0.into(), notes: Mutex::new(notes) }
     }
 
-    /// Messages of this many bytes have passed, in one go.
+    /// Counts one request with this many messages and bytes.
     pub(crate) fn add(&self, messages: usize, bytes: usize) {
         self.messages.fetch_add(messages as u64, Ordering::Relaxed);
         self.bytes.fetch_add(bytes as u64, Ordering::Relaxed);
@@ -84,7 +84,7 @@ impl Counted {
         Totals { at_ms: 0, messages, bytes, times }
     }
 
-    /// Notes the totals. Says whether anything has passed for a day.
+    /// Samples the totals. Returns false if there has been no traffic for a whole day.
     pub(crate) fn note(&self, now_ms: u64) -> bool {
         let now = Totals { at_ms: now_ms, ..self.totals() };
         let mut windows = self.notes.lock();
@@ -100,7 +100,7 @@ impl Counted {
         day[0].times != now.times || day[0].at_ms + DAY_MS > now_ms
     }
 
-    /// What has passed in the last minute, hour and day.
+    /// The traffic of the last minute, hour and day.
     pub(crate) fn passed(&self, unit: Unit, now_ms: u64) -> PassedSince {
         let now = self.totals();
         let of = |totals: Totals| match unit {
@@ -110,7 +110,7 @@ impl Counted {
         let [minute, hour, day] = self.notes.lock().each_ref().map(|notes| {
             let first = notes[0];
             let sum = of(now).saturating_sub(of(first));
-            // Of something that has just begun, a rate says nothing yet.
+            // A rate over a very short time would be meaningless.
             let elapsed_ms = now_ms.saturating_sub(first.at_ms).max(NOTE_EVERY_MS);
             let times = now.times.saturating_sub(first.times).max(1);
             let tps = sum as f64 * 1000.0 / elapsed_ms as f64;
@@ -125,7 +125,7 @@ impl Counted {
 pub(crate) struct Statistics(RwLock<HashMap<String, Counted>>);
 
 impl Statistics {
-    /// Messages of this many bytes have passed under this name, in one go.
+    /// Counts one request with this many messages and bytes under this name.
     pub(crate) fn add(&self, name: &str, messages: usize, bytes: usize, now_ms: impl Fn() -> u64) {
         let table = self.0.read();
         match table.get(name) {
@@ -138,14 +138,14 @@ impl Statistics {
         counted.add(messages, bytes);
     }
 
-    /// What has passed under this name, if it is known.
+    /// The traffic under this name, if the name is known.
     pub(crate) fn passed(&self, name: &str, unit: Unit, now_ms: u64) -> Option<PassedSince> {
         self.0.read().get(name).map(|counted| counted.passed(unit, now_ms))
     }
 
     /// To be called every ten seconds.
     pub(crate) fn note(&self, now_ms: u64) {
-        // They are counted, because each has to be noted.
+        // This uses `count`, not `any`, because every entry must be sampled.
         let idle = self.0.read().values().filter(|counted| !counted.note(now_ms)).count();
         if idle > 0 {
             self.0.write().retain(|_, counted| counted.note(now_ms));
@@ -153,7 +153,7 @@ impl Statistics {
     }
 }
 
-/// How long something has taken since the start: the longest time, and how many took about how long. The steps are
+/// A histogram of the durations since the start, and the longest one. The buckets are
 /// RocketMQ's (`StoreStatsService`), which the exporter reads.
 #[derive(Debug, Default)]
 pub(crate) struct Times {
@@ -174,7 +174,7 @@ impl Times {
     }
 }
 
-/// How many took how long, as RocketMQ writes it.
+/// The histogram in RocketMQ's format.
 impl fmt::Display for Times {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut steps = STEPS.iter().zip(&self.counts);

@@ -1,9 +1,9 @@
-//! A table of named entries on disk, and everybody's view of it. A change is on disk before anybody
+//! A table of named entries on disk, with a copy in memory for readers. A change is on disk before anybody
 //! sees it, and costs the same however many entries there are.
 //!
-//! The table's own file holds it whole. A change is added to a second file, `….changes`, a line
-//! each. Once that has grown as large as the first, and when the broker stops, the table is written
-//! whole again and the second file begins anew. A start reads the one, then the other. The last
+//! The main file holds the whole table. Each change is appended as one line to a second file, `….changes`.
+//! Once that is as large as the main file, and when the broker stops, the whole table is written
+//! again and the second file is emptied. A start reads the main file, then the changes. The last
 //! line may be torn: then its change was never acknowledged.
 
 use std::collections::BTreeMap;
@@ -116,10 +116,10 @@ pub(crate) struct TableFile<T> {
 
 /// The table and its files.
 struct Written<T> {
-    /// As everybody sees it, except while it is being changed.
+    /// The same as the copy that readers see, except during a change.
     table: T,
     path: PathBuf,
-    /// Takes further changes; None: the next change writes the table whole.
+    /// The open file of changes. `None` means that the next change writes the whole table.
     changes: Option<File>,
     changes_bytes: u64,
     /// Size of the table's own file.
@@ -153,12 +153,12 @@ impl<T: Table> TableFile<T> {
         self.look().clone()
     }
 
-    /// The table as it is now, for a short look.
+    /// The table as it is now. The guard blocks changes, so it must be held only briefly.
     pub(crate) fn look(&self) -> RwLockReadGuard<'_, Arc<T>> {
         self.seen.read()
     }
 
-    /// Shows the table to `look` between two changes.
+    /// Calls `look` with the table while no change is under way.
     pub(crate) async fn between_changes<R>(&self, look: impl FnOnce(&T) -> R) -> R {
         look(&self.written.lock().await.table)
     }
@@ -227,8 +227,8 @@ impl<T: Table> TableFile<T> {
         Err(Refused::new(response::SERVICE_NOT_AVAILABLE, text))
     }
 
-    /// Writes the table whole, if there are changes beside it, so that an earlier release finds them
-    /// too. Blocks for file operations.
+    /// Writes the whole table if the file of changes is not empty, because an earlier release does not read
+    /// that file. Blocks for file operations.
     pub(crate) fn finish(&self) {
         let mut written = self.written.blocking_lock();
         if written.changes_bytes > 0
@@ -240,7 +240,7 @@ impl<T: Table> TableFile<T> {
 }
 
 impl<T: Table> Written<T> {
-    /// Makes a change durable that the table has already.
+    /// Makes a change durable that `table` already contains.
     fn write(&mut self, change: &Change<T>) -> io::Result<()> {
         let may_grow = self.changes_bytes < self.whole_bytes.max(CHANGES_BYTES);
         let Some(mut file) = self.changes.take().filter(|_| may_grow) else {
@@ -261,8 +261,8 @@ impl<T: Table> Written<T> {
         // If a step below fails, the old file of changes may not fit the table, so it must not be appended to.
         self.changes = None;
         self.whole_bytes = write(&self.path, &self.table)?;
-        // The changes so far are in the table now; if they stay, a start sees by their version that
-        // they are old.
+        // The changes so far are in the main file now. If their file cannot be emptied, a start sees by their
+        // version that they are old.
         match begin_changes(&changes_of(&self.path)) {
             Ok(file) => (self.changes, self.changes_bytes) = (Some(file), 0),
             Err(error) => {

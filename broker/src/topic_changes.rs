@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use crate::names;
 use crate::refused::Refused;
 
-/// Topics whose last change is remembered.
+/// The maximum number of topics whose last change is remembered.
 const TOPICS_MAX: usize = 10_000;
 
 /// Where a change stands in the name cluster's log. The changes of `mqadmin` have no such position.

@@ -9,7 +9,7 @@ use signpost_remoting::message::QUEUES_MAX;
 use crate::attributes::Attributes;
 use crate::topics::Topic;
 
-/// All topics as a broker lists them to tools and to its slaves (21). Source: RocketMQ `TopicConfigSerializeWrapper`.
+/// The answer to GET_ALL_TOPIC_CONFIG (21), for tools and slaves. Source: RocketMQ `TopicConfigSerializeWrapper`.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct TopicListing {
@@ -19,7 +19,7 @@ pub(crate) struct TopicListing {
     pub(crate) topic_config_table: BTreeMap<String, ListedTopic>,
 }
 
-/// One topic (351), with its keys in the order in which RocketMQ writes them. Source: RocketMQ `TopicConfig`.
+/// One topic, with its keys in the order in which RocketMQ writes them. Source: RocketMQ `TopicConfig`.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct ListedTopic {

@@ -217,14 +217,14 @@ impl TopicFile {
         self.file.change(name, decide, self.report(name)).await
     }
 
-    /// Removes a topic. When this returns, all messages that were on their way to it are at the store.
+    /// Removes a topic. When this returns, all messages that were on their way to it have been handed to the store.
     pub(crate) async fn remove(&self, name: &str) -> Result<(), Refused> {
         self.file.change(name, |_| Ok(None), self.report(name)).await?;
         drop(self.removal_lock.write());
         Ok(())
     }
 
-    /// Makes the table that of a master, with the topics that this broker needs itself. Nothing is reported.
+    /// Replaces the topics with those of a master, and adds this broker's system topics. Nothing is reported.
     pub(crate) async fn replace(
         &self,
         topics: BTreeMap<String, Topic>,
@@ -257,8 +257,8 @@ impl TopicFile {
         self.file.finish();
     }
 
-    /// Reports what has become of a topic. Nobody listens only when the broker is stopping: the next start registers
-    /// all topics.
+    /// Returns a callback that reports a topic's new state. The channel is closed only when the broker is stopping,
+    /// and the next start registers all topics.
     fn report(&self, name: &str) -> impl FnOnce(&TopicTable) + Send + 'static + use<> {
         let (changes, name) = (self.changes.clone(), name.to_owned());
         let unacknowledged = self.unacknowledged.clone();

@@ -9,9 +9,9 @@ use super::{BrokerConfig, ConfigError, ReplicateMode};
 
 /// The most members of a group.
 const MEMBERS_MAX: usize = 64;
-/// This much of the memory is taken to hold the end of the log. Source: RocketMQ `accessMessageInMemoryMaxRatio`.
+/// This share of the memory is assumed to cache the end of the log. Source: RocketMQ `accessMessageInMemoryMaxRatio`.
 const IN_MEMORY_PERCENT: u64 = 40;
-/// The memory limit of a container, under the second and the first version of control groups.
+/// The files with a container's memory limit, for cgroup v2 and v1.
 const LIMIT_FILES: [&str; 2] =
     ["/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes"];
 
@@ -21,7 +21,7 @@ impl BrokerConfig {
         self.replicate == Some(ReplicateMode::Sync)
     }
 
-    /// Where it serves slaves. `None` means that there is no port after the one for clients.
+    /// The address at which the broker serves slaves. `None` means that there is no port after the one for clients.
     pub fn ha_listen_address(&self) -> Option<String> {
         self.ha_listen.clone().or_else(|| {
             let (host, port) = self.listen.rsplit_once(':')?;
@@ -39,7 +39,7 @@ impl BrokerConfig {
             .then_some(host)
     }
 
-    /// A consumer that is more bytes behind is sent to a slave. `None` means that no consumer is. It may read files.
+    /// A consumer that is more than this many bytes behind is sent to a slave. `None` means that none is. May read files.
     pub(crate) fn slave_reads_limit(&self) -> Result<Option<u64>, ConfigError> {
         if !self.slave_reads {
             return Ok(None);

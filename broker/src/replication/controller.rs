@@ -30,7 +30,7 @@ pub(super) struct ControllerLink {
     pub(super) address: String,
     /// After this long without a heartbeat this broker counts as dead.
     pub(super) timeout: Duration,
-    /// A replica knows no master of the group, or not this member.
+    /// Notified when a replica knows no master of the group, or does not know this member.
     pub(super) is_unknown: Notify,
 }
 
@@ -76,7 +76,7 @@ impl ControllerLink {
     }
 
     /// Sends heartbeats to all replicas, for ever. The broker must have joined: until then an earlier process of it may
-    /// count as the master, and must not seem to live.
+    /// count as the master, and must not appear to be alive.
     pub(super) async fn send_heartbeats(self: Arc<Self>) {
         let (mut tasks, mut by_replica) = (JoinSet::new(), HashMap::<String, AbortHandle>::new());
         loop {

@@ -1,4 +1,4 @@
-//! The slave's side of the HA port: it finds where its log parts from the master's, cuts it there, and copies the rest.
+//! The slave's side of the HA port: it finds where its log diverges from the master's, cuts it there, and copies the rest.
 //!
 //! Nothing is cut before some bytes in front of the cut were seen to be equal on both sides. Epochs alone would not show
 //! that a store comes from another group of the same name, whose epochs have the same numbers.
@@ -62,7 +62,7 @@ pub(super) struct MasterLink<'a> {
     service: &'a Arc<Service>,
     replication: &'a Replication,
     stream: Box<dyn Stream>,
-    /// What has arrived and is not taken apart yet.
+    /// Bytes that have arrived and are not decoded yet.
     frames: BytesMut,
     /// Bytes of the master's log that are not stored yet, and the offset of the first one.
     log: BytesMut,

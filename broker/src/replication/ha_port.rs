@@ -1,4 +1,4 @@
-//! The master's side of the HA port: it sends its log to each slave, and hears how far they have it.
+//! The master's side of the HA port: it sends its log to each slave, and reads the slaves' reports of their offsets.
 
 use std::io;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use super::{Replication, frame};
 use crate::clock;
 use crate::store::read::Reader;
 
-/// Connections at once. A group has at most 64 members.
+/// The maximum number of open connections. A group has at most 64 members.
 const CONNECTIONS_MAX: usize = 128;
 const BLOCK_BYTES: u64 = 256 * 1024;
 /// Bytes that are no further from the end of the log were written just now, and are read without waiting for the disk.

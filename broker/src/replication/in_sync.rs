@@ -1,13 +1,13 @@
 //! What a master decides: how far its log is confirmed, which in-sync set it asks for, and when it refuses messages. The
 //! functions are pure: time and the end of the log are arguments.
 //!
-//! The one rule: **every member that the name cluster may have in the set holds all that is confirmed.** So a slave counts
-//! from before it is asked for, and until the name cluster is known to have a later set without it.
+//! The one rule: **every member that the name cluster may have in the set holds all that is confirmed.** So the master
+//! waits for a slave from before it asks to add it, until the name cluster is known to have a later set without it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// A slave that the name cluster has not taken into the set is not asked for again during this time.
+/// After the name cluster has refused to add a slave to the set, the master waits this long before it asks again.
 const PAUSE_AFTER_REFUSAL: Duration = Duration::from_millis(500);
 
 /// The options of a master.
@@ -24,7 +24,7 @@ pub(super) struct Rules {
 /// What the master should ask the name cluster for.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Wish {
-    /// This set, in place of the one of this epoch.
+    /// Replace the in-sync set of this epoch with these members.
     Set(i32, BTreeSet<u64>),
     /// A new election. A request to add a slave got no answer, and that slave is gone. The request may still arrive, and
     /// only a later epoch makes it void.
@@ -35,7 +35,7 @@ pub(super) enum Wish {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct SlaveState {
     pub(super) id: u64,
-    /// How far it has the log.
+    /// The offset up to which it has the log.
     pub(super) has: u64,
     pub(super) is_in_set: bool,
     /// A slave that lags may stay in the set, so that the set keeps its minimum size.
@@ -79,7 +79,7 @@ impl InSync {
         Self { master, rules, agreed: [master].into(), epoch, ..Self::default() }
     }
 
-    /// A slave has made its first report, in place of any earlier connection of it.
+    /// Records a slave's first report on a connection. This connection replaces any earlier one of the slave.
     pub(super) fn connected(
         &mut self,
         id: u64,
@@ -123,7 +123,7 @@ impl InSync {
         if may_be_applied {
             return self.doubtful.extend(asked);
         }
-        // They must not stand in the way of a request that removes another slave.
+        // The refused slaves must not block a request that removes another slave.
         for (_, slave) in self.slaves.iter_mut().filter(|(id, _)| asked.contains(id)) {
             (slave.is_joining, slave.joins_from) = (false, now + PAUSE_AFTER_REFUSAL);
         }
@@ -148,7 +148,7 @@ impl InSync {
         self.confirmed
     }
 
-    /// The slaves that must have a message. Some come more than once.
+    /// The slaves that must have a message before it is confirmed. An id may occur more than once.
     fn waited_for(&self) -> impl Iterator<Item = u64> {
         let joining = self.slaves.iter().filter(|(_, slave)| slave.is_joining).map(|(id, _)| id);
         let all = self.agreed.iter().chain(&self.asked).chain(&self.doubtful).chain(joining);

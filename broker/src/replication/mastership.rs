@@ -1,4 +1,4 @@
-//! One epoch in which this broker is the master: what the tasks of that time share, and the one that changes the in-sync set.
+//! One epoch in which this broker is the master: the state that its tasks share, and the task that changes the in-sync set.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -17,12 +17,12 @@ use super::reports::Traffic;
 use crate::store::epochs::Epochs;
 use crate::store::read::Reader;
 
-/// How often the slaves are looked at, and the pause after a request that has failed.
+/// How often the slaves' lag is checked, and the pause after a request that has failed.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 /// How long a request for another set may take. Until it has failed, messages wait instead of being refused.
 const ASK_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The last connection of each slave, by member id: where it came from, and what has passed.
+/// The last connection of each slave, by member id: the slave's address, and the traffic on the connection.
 type Connections = BTreeMap<u64, (SocketAddr, Arc<Mutex<Traffic>>)>;
 
 pub(super) struct Mastership {
@@ -33,7 +33,7 @@ pub(super) struct Mastership {
     pub(super) ended: CancellationToken,
     pub(super) in_sync: Mutex<InSync>,
     pub(super) connections: Mutex<Connections>,
-    /// A slave has come or gone.
+    /// Notified when a slave has disconnected.
     pub(super) news: Notify,
     began: Instant,
 }
@@ -67,7 +67,7 @@ impl Mastership {
         self.in_sync.lock().slaves(self.began.elapsed())
     }
 
-    /// Tells the in-sync set of something, with the end of the log and the time, and moves the confirm offset.
+    /// Calls `change` with the in-sync set, the end of the log and the time, and then updates the confirm offset.
     pub(super) fn change<T>(&self, change: impl FnOnce(&mut InSync, u64, Duration) -> T) -> T {
         let (mut in_sync, now) = (self.in_sync.lock(), self.began.elapsed());
         let outcome = change(&mut in_sync, self.reader.written(), now);
@@ -86,14 +86,14 @@ impl Mastership {
         self.in_sync.lock().refusal(self.began.elapsed())
     }
 
-    /// Keeps the in-sync set as it should be. Returns when only a new election can do that.
+    /// Keeps the in-sync set up to date. Returns when only a new election can do that.
     pub(super) async fn keep_in_sync(
         &self,
         client: &Client,
         me: &BrokerIdentity,
         roles: watch::Receiver<GroupRoles>,
     ) {
-        // This learns of sets whose answer was lost, and lets time pass while a request is under way.
+        // This learns of sets whose answer was lost, and keeps updating the slaves' lag while a request is under way.
         let following = async {
             loop {
                 let now = roles.borrow().clone();

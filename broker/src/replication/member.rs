@@ -46,7 +46,7 @@ pub(crate) struct Member {
     keeper: Option<LeaseKeeper>,
     /// The HA port and the heartbeats.
     tasks: JoinSet<()>,
-    /// What only a master does.
+    /// The background tasks that run only on a master.
     duties: JoinSet<()>,
 }
 
@@ -116,7 +116,7 @@ impl Member {
                     tracing::error!(%error, "this broker cannot take its role; trying again");
                     self.wait_until_writable(service).await;
                 }
-                // A master never takes the same epoch twice: its requests of the first time may still be under way.
+                // A master never leads twice in one epoch, because its requests from the first time may still be under way.
                 controller.join(true).await;
             }
         }
@@ -164,7 +164,7 @@ impl Member {
         self.lease.send_replace(LeaseStatus::default());
     }
 
-    /// Is the master of this epoch. Returns when a new election is needed.
+    /// Acts as the master of this epoch. Returns when a new election is needed.
     async fn lead(
         &mut self,
         service: &Arc<Service>,
@@ -214,7 +214,7 @@ impl Member {
         Ok(())
     }
 
-    /// Is a slave of the master of this epoch. Returns only with an error.
+    /// Acts as a slave of the master of this epoch. Returns only with an error.
     async fn follow(&mut self, service: &Arc<Service>, roles: &GroupRoles) -> io::Result<()> {
         let controller = self.controller.clone();
         let (member, replication) = (service.data_dir.broker().id, &*controller.replication);
@@ -255,7 +255,7 @@ impl Member {
         }
     }
 
-    /// Each role registers as a process of its own, above all earlier ones.
+    /// Each role registers with a new incarnation, higher than all earlier ones.
     async fn next_incarnation(&self) -> io::Result<u64> {
         let data_dir = self.controller.data_dir.clone();
         spawn_blocking(move || data_dir.next_incarnation(clock::wall_ms().unsigned_abs())).await?

@@ -53,7 +53,7 @@ use crate::store::epochs::Epoch;
 
 /// A connection of the HA port on which nothing moves for this long is closed. Source: RocketMQ `haHousekeepingInterval`.
 const SILENCE_MAX: Duration = Duration::from_secs(20);
-/// The log says this often why the broker has not joined yet, or why a slave does not copy.
+/// How often a lasting problem is logged, such as why the broker has not joined yet, or why a slave does not copy.
 const WARN_EVERY: Duration = Duration::from_secs(30);
 
 async fn within<T>(work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
@@ -80,7 +80,7 @@ pub(crate) struct Replication {
     is_id_given_here: AtomicBool,
     /// The last epoch in the log. -1: none.
     log_epoch: AtomicI32,
-    /// The topic table was a copy of the master's when the log ended here.
+    /// The end of the log at the time when the topic table was last copied from the master.
     topics_as_of: AtomicU64,
     truncated_bytes: AtomicU64,
     /// What this broker has copied as a slave.
@@ -89,7 +89,7 @@ pub(crate) struct Replication {
     sharing: Mutex<()>,
     /// Locked while a slave applies a topic's deletion. If an election interrupted that, the messages would stay.
     deleting: tokio::sync::Mutex<()>,
-    /// Connect to the master's two ports.
+    /// `dial` connects to the master's HA port, and `client` to its port for clients.
     dial: Dial,
     client: Client,
     /// The name in the certificates of this group's members.
@@ -123,7 +123,7 @@ impl Replication {
         }
     }
 
-    /// Takes in what a replica says, unless a later state is known. Replicas may lag behind.
+    /// Adopts the roles that a replica reports, unless a later state is known. Replicas may lag behind.
     fn learn(&self, told: GroupRoles) {
         self.roles.send_if_modified(|known| {
             let epochs = |roles: &GroupRoles| (roles.master_epoch, roles.in_sync_epoch);

@@ -1,4 +1,4 @@
-//! What `mqadmin haStatus` (907) and `getBrokerEpoch` (1007) are told, and the metrics of a member.
+//! The answers to `mqadmin haStatus` (907) and `getBrokerEpoch` (1007), and the metrics of a member.
 //! Source: RocketMQ `AutoSwitchHAService.getRuntimeInfo`, `AdminBrokerProcessor`.
 
 use std::sync::Arc;
@@ -128,7 +128,7 @@ fn of_slave(replication: &Replication, end: u64) -> HaStatus {
     HaStatus { ha_client_runtime_info, ..HaStatus::default() }
 }
 
-/// What has passed over one connection of the HA port. Times are those of the wall clock, in ms. 0: never.
+/// The traffic on one connection of the HA port. Times are those of the wall clock, in ms. 0: never.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Traffic {
     pub(super) last_block_ms: i64,
@@ -140,7 +140,7 @@ pub(super) struct Traffic {
 }
 
 impl Traffic {
-    /// This many bytes of the log have passed, up to this offset. A heartbeat has none.
+    /// Counts a block with this many bytes of the log, which ends at this offset. A heartbeat has no bytes.
     pub(super) fn add(&mut self, bytes: usize, next_offset: u64, now_ms: i64) {
         let (this, last) = self.bytes_at(now_ms);
         (self.bytes, self.next_offset) = ((this + bytes as u64, last), next_offset);

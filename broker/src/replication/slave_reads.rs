@@ -1,8 +1,8 @@
 //! Which member a consumer is told to pull from next. One that is far behind reads from the disk, so it is sent to a
 //! slave, where it does not slow the master's sends. Source: RocketMQ `PullMessageProcessor.composeResponseHeader`.
 //!
-//! RocketMQ names the group's `whichBrokerWhenConsumeSlowly` whoever that is. But members keep their ids for life, so
-//! that one may be the master, far behind, or gone. Here it is named only if it can serve, and else another slave.
+//! RocketMQ always names the group's `whichBrokerWhenConsumeSlowly`. But members keep their ids for life, so that member
+//! may be the master, far behind, or gone. Here it is named only if it can serve; otherwise another slave is.
 
 use super::in_sync::SlaveState;
 use crate::config::MASTER_ID;

@@ -24,7 +24,7 @@ pub(super) enum TableChange {
 }
 
 impl Service {
-    /// Writes into the log what a topic is like now, if this broker is in a group. That happens at once; the future only
+    /// Writes a topic's current state into the log, if this broker is in a group. That happens at once; the future only
     /// waits until the slaves have it.
     pub(crate) fn share_topic(&self, name: &str) -> impl Future<Output = Result<(), Refused>> {
         self.share(|| {
@@ -32,12 +32,12 @@ impl Service {
         })
     }
 
-    /// The same for a consumer group.
+    /// Like `share_topic`, for a consumer group.
     pub(crate) fn share_group(&self, name: &str) -> impl Future<Output = Result<(), Refused>> {
         self.share(|| TableChange::Group(name.to_owned(), self.groups.get(name)))
     }
 
-    /// A retry waits outside its topic, and the next master drops it unless the log has that topic before it.
+    /// A retry waits outside its topic, and the next master drops the retry unless the topic comes before it in the log.
     pub(crate) async fn share_topic_if_new(&self, name: &str) {
         if self.replication.is_some() && !self.topics.is_acknowledged(name).await {
             drop(self.share_topic(name));

@@ -1,6 +1,6 @@
 //! Topics, consumer groups, offsets and the progress of delayed messages go from the master to its slaves.
 //!
-//! A slave asks for all of them again and again, as RocketMQ's do (21, 201, 43, 45), and applies the changes that it
+//! A slave requests all four tables periodically, as RocketMQ's slaves do, and applies the changes that it
 //! finds in the log (`table_changes.rs`). Source: RocketMQ `SlaveSynchronize`.
 
 use std::collections::BTreeMap;
@@ -38,7 +38,7 @@ const ALL_ACK: &str = "allAckInSyncStateSet";
 impl Service {
     /// Makes the tables fit the log, before this broker serves as the master.
     pub(super) async fn reconcile_tables(self: &Arc<Self>, group: &Replication) -> io::Result<()> {
-        // A stock master has not told of its last topics, and a registration without them would hide their messages.
+        // The copied table may lack a stock master's last topics. A registration without them would hide their messages.
         let as_of = group.topics_as_of.load(Ordering::Relaxed);
         for (topic, last_queue) in self.reader.topics_since(as_of) {
             let is_legal = !names::is_forbidden(&topic) && names::check(&topic).is_ok();
@@ -57,7 +57,7 @@ impl Service {
                 }
             }
         }
-        // With `--replicate async` the former master may have had more. Its offsets would skip new messages.
+        // With `--replicate async` the former master may have had more messages. Its offsets would skip new ones.
         if self.offsets.limit(&self.reader) {
             // A write that fails is logged and repeated.
             let _ = self.offsets.flushed().await;
@@ -97,7 +97,7 @@ impl<'a> MasterTables<'a> {
         this
     }
 
-    /// Keeps them up to date, for ever.
+    /// Keeps the tables up to date, for ever.
     pub(super) async fn follow(&self) {
         let first_failure = Once::new();
         let report = |copied: Result<(), Refused>| {
@@ -142,7 +142,7 @@ impl<'a> MasterTables<'a> {
         true
     }
 
-    /// A switch of the master, by its name in RocketMQ. `None` means that the master does not have it.
+    /// A boolean setting of the master, by its name in RocketMQ. `None` means that the master does not have it.
     async fn master_setting(&self, name: &str) -> Result<Option<bool>, Refused> {
         let settings = self.body_of(request::GET_BROKER_CONFIG).await?;
         let value = |line: &str| line.strip_prefix(name)?.strip_prefix('=')?.parse().ok();
@@ -231,7 +231,7 @@ impl<'a> MasterTables<'a> {
             for (offset, change) in changes.iter().filter(|(offset, _)| *offset >= *as_of) {
                 match serde_json::from_slice(change) {
                     Ok(change) => service.apply_table_change(change).await?,
-                    // A later release may have written it.
+                    // A later release may have written this change.
                     Err(error) => {
                         tracing::warn!(offset, %error, "a change of the tables is not understood")
                     }

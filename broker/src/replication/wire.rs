@@ -25,7 +25,7 @@ pub(super) const REPORT_BYTES: usize = 12;
 pub(super) const EPOCHS_HEAD_BYTES: usize = 20;
 pub(super) const BLOCK_HEAD_BYTES: usize = 36;
 
-/// An error for what the other side has sent.
+/// An error for invalid data from the other side.
 pub(super) fn invalid(why: impl Into<String>) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, why.into())
 }
@@ -46,7 +46,7 @@ fn offset(frame: &mut &[u8]) -> io::Result<u64> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Hello {
     pub(super) member: u64,
-    /// It never enters the in-sync set.
+    /// A learner never enters the in-sync set.
     pub(super) is_learner: bool,
 }
 
@@ -108,12 +108,12 @@ pub(super) fn decode_epochs(list: &[u8]) -> io::Result<Epochs> {
     Epochs::of(all?).ok_or_else(|| invalid("the master's epochs are not in order"))
 }
 
-/// What stands before some bytes of the log. Without any it is a heartbeat.
+/// The header of a block of log bytes. A block without bytes is a heartbeat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct BlockHead {
     pub(super) bytes: usize,
     pub(super) offset: u64,
-    /// A stock master names the next epoch already with the last block of the one before.
+    /// A stock master already names the next epoch in the last block of the previous epoch.
     pub(super) epoch: Epoch,
     pub(super) confirmed: u64,
 }

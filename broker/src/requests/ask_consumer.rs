@@ -1,4 +1,4 @@
-//! What only a consumer can answer: the broker passes the question on (223, 307, 309).
+//! Requests that only a consumer can answer: the broker forwards them to the consumer.
 //! Source: RocketMQ `AdminBrokerProcessor.callConsumer`, `Broker2Client`.
 
 use std::sync::Arc;
@@ -21,7 +21,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 const EACH_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Service {
-    /// GET_CONSUMER_RUNNING_INFO (307), and CONSUME_MESSAGE_DIRECTLY (309), with which the message goes along.
+    /// GET_CONSUMER_RUNNING_INFO (307), and CONSUME_MESSAGE_DIRECTLY (309), to which the broker attaches the message.
     pub(super) async fn ask_consumer(self: Arc<Self>, request: RemotingCommand) -> Answer {
         let header = ConsumerClientHeader::from_ext(&request.ext)?;
         let mut request = RemotingCommand::request(request.code).with_ext(request.ext);

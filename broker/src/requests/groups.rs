@@ -1,5 +1,5 @@
-//! Consumer groups and who is connected: their settings (200, 201, 207, 352), members (203, 204,
-//! 328) and progress (208, 317), and setting it (222, 314).
+//! Requests about groups: the settings of consumer groups, the connected consumers and producers, a group's
+//! progress, and resets of its offsets.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -150,11 +150,11 @@ impl Service {
         Ok(GroupProgress { consume_tps: self.metrics.consumed_a_second(name, group), queues })
     }
 
-    /// INVOKE_BROKER_TO_RESET_OFFSET (222): a group is to go on from another place.
+    /// INVOKE_BROKER_TO_RESET_OFFSET (222): moves a group to other offsets.
     ///
     /// As RocketMQ 5 does it, the broker sets the offsets itself, whether or not anybody is connected,
-    /// and a consumer learns of it from its next pull (21); held pulls are answered at once. RocketMQ 4
-    /// asked the consumers to do it (220), which then stood still for ten seconds.
+    /// and a consumer learns of it from its next pull (PULL_OFFSET_MOVED); held pulls are answered at once. RocketMQ 4
+    /// asked the consumers to do it (RESET_CONSUMER_CLIENT_OFFSET), and they then paused for ten seconds.
     pub(super) async fn reset_offsets(self: Arc<Self>, request: RemotingCommand) -> Answer {
         let header = ResetOffsetHeader::from_ext(&request.ext)?;
         self.may_change()?;
@@ -178,7 +178,7 @@ impl Service {
         Ok(done().with_body(reset_offsets(&offsets.collect())))
     }
 
-    /// CLONE_GROUP_OFFSET (314): a group is to go on from where another one is.
+    /// CLONE_GROUP_OFFSET (314): resets a group to the offsets of another group.
     pub(super) async fn clone_offsets(self: Arc<Self>, request: RemotingCommand) -> Answer {
         let header = CloneOffsetsHeader::from_ext(&request.ext)?;
         self.may_change()?;
@@ -197,7 +197,7 @@ impl Service {
         Ok(done())
     }
 
-    /// The offset that is asked for. Reads files.
+    /// The offset to which the request resets this queue. Reads files.
     fn reset_to(&self, header: &ResetOffsetHeader, queue_id: i32) -> Result<i64, Refused> {
         let ResetOffsetHeader { group, topic, timestamp_ms, is_force, .. } = header;
         let QueueBounds { min_offset, max_offset } =

@@ -1,5 +1,5 @@
-//! Clients come, stay and go: heartbeats (34, 35), who is there (38), pushes when that changes
-//! (40), the locks of ordered consumers (41, 42), and which queues a consumer is to read (400).
+//! The membership of clients in groups: heartbeats and unregistration, the list of members, notifications when that
+//! list changes, the queue locks of ordered consumers, and the assignment of queues to consumers.
 //! Source: RocketMQ `ClientManageProcessor`, `DefaultConsumerIdsChangeListener`, `QueryAssignmentProcessor`.
 
 use std::sync::Arc;
@@ -18,12 +18,12 @@ use crate::not_served;
 use crate::refused::{Answer, Refused, done};
 use crate::service::Service;
 
-/// Largest body of a heartbeat, in bytes: what a client says of itself is kept as long as it stays.
+/// Largest body of a heartbeat, in bytes. The broker keeps its content for as long as the client is a member.
 const HEARTBEAT_BYTES_MAX: usize = 1024 * 1024;
 const CLIENT_ID_BYTES_MAX: usize = 1024;
 
 impl Service {
-    /// HEART_BEAT (34). The groups' settings and retry topics are there when it is answered.
+    /// HEART_BEAT (34). The groups' settings and retry topics are created before the answer is sent.
     pub(super) async fn heartbeat(
         self: Arc<Self>,
         connection: Connection,
@@ -116,7 +116,7 @@ impl Service {
     }
 
     /// QUERY_ASSIGNMENT (400). Most consumers share the queues among themselves; those with `clientRebalance=false` ask a
-    /// broker. A refused consumer keeps what it has, and asks again.
+    /// broker. A refused consumer keeps its queues, and asks again.
     pub(super) async fn assignment(self: Arc<Self>, request: RemotingCommand) -> Answer {
         let query = AssignmentQuery::from_json(&request.body)?;
         let AssignmentQuery { topic, consumer_group: group, client_id, .. } = &query;
@@ -145,7 +145,7 @@ impl Service {
     }
 }
 
-/// Bounds an id, because the broker keeps a copy of it for each group and each lock.
+/// Limits the length of a client id, because the broker keeps a copy of it for each group and each lock.
 fn check_client_id(id: &str) -> Result<(), Refused> {
     if id.is_empty() || id.len() > CLIENT_ID_BYTES_MAX {
         let text = format!("clientID must have from 1 to {CLIENT_ID_BYTES_MAX} bytes");
@@ -168,8 +168,8 @@ pub(super) fn check_expression(subscription: &Subscription) -> Result<(), Refuse
     }
 }
 
-/// Notifies the members of changed groups (40), so that they distribute the queues anew at once. A member that cannot be
-/// notified finds out by itself within 20 s.
+/// Sends NOTIFY_CONSUMER_IDS_CHANGED (40) to the members of changed groups, so that they rebalance at once. A member that
+/// cannot be notified finds out by itself within 20 s.
 pub(crate) fn notify(service: &Service, changed: Changed<Connection>) {
     for (group, members) in changed {
         if service.groups.get(&group).is_some_and(|of| !of.notify_consumer_ids_changed_enable) {
@@ -186,7 +186,7 @@ pub(crate) fn notify(service: &Service, changed: Changed<Connection>) {
     }
 }
 
-/// Equal parts of neighbours; the first members have one more where it does not come out even.
+/// A member's share: a range of consecutive queues. If some queues are left over, the first members get one more.
 /// Source: RocketMQ `AllocateMessageQueueAveragely`.
 fn averagely(mut queues: Vec<QueueRef>, members: usize, place: usize) -> Vec<QueueRef> {
     let (each, more) = (queues.len() / members, queues.len() % members);

@@ -154,7 +154,7 @@ impl Handler for Requests {
     }
 }
 
-/// Serves the port two below the one for clients. Stock slaves ask only there for the topics.
+/// Serves the port whose number is two below the port for clients. Stock slaves ask for the topics only there.
 pub(crate) fn topics_for_slaves(service: Arc<Service>) -> impl Handler {
     move |_: &Connection, request: RemotingCommand| match request.code {
         GET_ALL_TOPIC_CONFIG => now(service.all_topics()),

@@ -123,7 +123,7 @@ impl Service {
     async fn abandon_unlisted_deletions(&self, pending: &PendingTopicChanges<'_>) {
         let Some((cluster, listed)) = &pending.listed else { return };
         let is_listed = |topic: &str| listed.get(topic).is_some_and(|todo| todo.delete.is_some());
-        // The lock may be held for long, while a change waits for the slaves.
+        // Avoid the lock if there is nothing to do: a change that waits for the slaves may hold it for long.
         if self.name_cluster.being_deleted.all().iter().all(|topic| is_listed(topic)) {
             return;
         }

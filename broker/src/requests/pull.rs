@@ -17,16 +17,16 @@ use crate::refused::{Answer, Refused};
 use crate::service::Service;
 use crate::store::read::{Batch, Limits, Status};
 
-/// The maximum number of messages of one answer, whatever is asked for.
+/// The maximum number of messages in one answer, however many the client asks for.
 const MESSAGES_MAX: usize = 1024;
-/// Bytes of one answer, unless one message alone has more: what 5.x clients ask for.
+/// The byte limit of an answer if the client names none; a single message may exceed it. 5.x clients ask for this much.
 const BYTES_DEFAULT: usize = 256 * 1024;
-/// The maximum number of bytes of one answer, whatever is asked for.
+/// The maximum number of bytes in one answer, however many the client asks for.
 const BYTES_MAX: usize = 4 * 1024 * 1024;
-/// A pull is held no longer, whatever is asked for. Stock clients give up after 30 s.
+/// The longest time for which a pull is held, however long the client asks for. Stock clients give up after 30 s.
 const HOLD_MAX: Duration = Duration::from_secs(60);
 /// With `--slave-reads`, a slave holds a pull for messages that it lacks at most this long. The
-/// consumer then goes back. Without any pause, one that knows no master would ask in a busy loop.
+/// consumer then returns to the master. Without any pause, one that knows no master would ask in a busy loop.
 const HOLD_WHEN_LACKING: Duration = Duration::from_millis(50);
 
 /// A pull request that may be served.
@@ -142,7 +142,7 @@ impl Service {
     ) -> Result<Batch, Refused> {
         let topic = pull.topic.clone();
         let held = self.held.hold(connection, &topic, pull.queue_id).ok_or_else(|| {
-            // Stock clients come back after 20 ms on this code, after 1 to 3 s on others.
+            // Stock clients retry after 20 ms on this code, and after 1 to 3 s on others.
             let text = "too many pulls are waiting for messages";
             Refused::new(response::FLOW_CONTROL, text)
         })?;
@@ -247,7 +247,7 @@ fn answer(pull: &Pull, batch: Batch) -> RemotingCommand {
     RemotingCommand { ext, remark, body, ..RemotingCommand::response(code) }
 }
 
-/// Records one after the other.
+/// Concatenates records.
 pub(super) fn joined(mut records: Vec<Bytes>) -> Bytes {
     if records.len() == 1 { records.remove(0) } else { records.concat().into() }
 }

@@ -1,4 +1,4 @@
-//! Questions about queues, offsets and single messages: 12, 14, 15, 29 to 33.
+//! Queries about queues, consumer offsets and single messages, and the update of a consumer offset.
 //! Source: RocketMQ `ConsumerManageProcessor`, `AdminBrokerProcessor`, `QueryMessageProcessor`.
 
 use std::sync::Arc;
@@ -17,10 +17,10 @@ use crate::refused::{Answer, Refused, done};
 use crate::service::Service;
 use crate::store::read::{Boundary, QueueBounds};
 
-/// The maximum number of messages that one query by key answers.
+/// The maximum number of messages that one query by key returns.
 const QUERY_MAX: usize = 64;
 /// A new group begins at the first message of a queue rather than at its end, if that message
-/// lies no further behind the log's end. RocketMQ: if it is in memory, by its share of it.
+/// is at most this far from the log's end. RocketMQ's limit is a share of the machine's memory.
 const YOUNG_BYTES: u64 = 1 << 30;
 
 impl Service {
@@ -51,7 +51,7 @@ impl Service {
         Ok(first.is_none_or(|at| self.reader.stats().log_end.saturating_sub(at) <= YOUNG_BYTES))
     }
 
-    /// UPDATE_CONSUMER_OFFSET (15). Answered once it is on disk; a one-way one is there soon.
+    /// UPDATE_CONSUMER_OFFSET (15). It is answered once the offset is on disk. A one-way request does not wait for that.
     pub(super) async fn update_consumer_offset(
         self: Arc<Self>,
         request: RemotingCommand,
@@ -71,8 +71,8 @@ impl Service {
         Ok(done())
     }
 
-    /// SEARCH_OFFSET_BY_TIMESTAMP (29). A time after all messages finds the next to
-    /// be written, or the last one if the upper boundary is asked for (RocketMQ 5).
+    /// SEARCH_OFFSET_BY_TIMESTAMP (29). A time after all messages finds the next offset to be written, or the last
+    /// message's offset if the upper boundary is asked for (RocketMQ 5).
     pub(super) async fn search_offset(self: Arc<Self>, request: RemotingCommand) -> Answer {
         let header = SearchOffsetHeader::from_ext(&request.ext)?;
         let SearchOffsetHeader { topic, queue_id, timestamp_ms, boundary } = header;

@@ -1,5 +1,5 @@
-//! What operators ask about the broker itself: its numbers (28, 315) and configuration (26); and the removal of old
-//! messages (306, 316, 329). Source: RocketMQ `AdminBrokerProcessor`, `StoreStatsService`.
+//! What operators ask of the broker itself: its statistics, its configuration, and the removal of old
+//! messages. Source: RocketMQ `AdminBrokerProcessor`, `StoreStatsService`.
 
 use std::sync::Arc;
 
@@ -48,7 +48,7 @@ impl Service {
             ("putMessageEntireTimeMax", metrics.put_times.longest_ms().to_string()),
             ("putMessageDistributeTime", metrics.put_times.to_string()),
             ("getMessageEntireTimeMax", metrics.get_times.longest_ms().to_string()),
-            // Sends wait for their turn by their bytes, not in a queue; queries wait with pulls.
+            // Sends are limited by their bytes, and have no queue. Queries share one limit with pulls.
             ("sendThreadPoolQueueSize", zero()),
             ("sendThreadPoolQueueCapacity", zero()),
             ("sendThreadPoolQueueHeadWaitTimeMills", zero()),
@@ -67,7 +67,7 @@ impl Service {
             ("startAcceptSendRequestTimeStamp", metrics.started_ms.to_string()),
             ("commitLogMinOffset", stats.log_start.to_string()),
             ("commitLogMaxOffset", stats.log_end.to_string()),
-            // Nothing is acknowledged, or counted here, before it can be read.
+            // A message can be read before it is acknowledged or counted here, so dispatching never lags.
             ("dispatchBehindBytes", zero()),
             ("dispatchMaxBuffer", zero()),
             // There is no pool of buffers beside the log.
@@ -122,7 +122,7 @@ impl Service {
             ("timerWheelEnable", false.to_string()),
             ("traceOn", true.to_string()),
         ];
-        // Java's properties have a backslash written twice.
+        // In Java's properties format a backslash is written twice.
         let lines = table.map(|(name, value)| format!("{name}={}\n", value.replace('\\', "\\\\")));
         Ok(done().with_body(lines.concat()))
     }

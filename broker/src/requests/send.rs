@@ -1,4 +1,4 @@
-//! One send, from the request to its answer: codes 10, 310 and 320.
+//! One send, from the request to its answer.
 //!
 //! Usually the messages are handed to the store before the handler returns. A send that must wait,
 //! or goes to a retry topic, gets its own task. Either way it continues if the sender disconnects.
@@ -30,7 +30,7 @@ const OUR_PROPERTIES_BYTES: usize = 80;
 /// A send request that has passed all checks that do not need the topic table.
 struct SendRequest {
     header: SendHeader,
-    /// All of them are for the topic and the queue in the header.
+    /// All these messages are for the topic and the queue in the header.
     messages: Vec<StoredMessage>,
 }
 

@@ -13,7 +13,7 @@ use crate::replication::PendingConfirmation;
 use crate::service::{Service, check_writable};
 use crate::topics::Topic;
 
-/// The first retry waits as long as this level; each further one a level longer.
+/// The delay level of the first retry. Each further retry uses the next level.
 const FIRST_LEVEL: i32 = 3;
 const DEAD_LETTER_QUEUES: u32 = 1;
 
@@ -83,7 +83,7 @@ impl Service {
         Ok(Some(self.storing(|store| store.append(vec![message]))?))
     }
 
-    /// Finds or creates a retry or dead-letter topic, once no deletion of it can take the message along.
+    /// Finds or creates a retry or dead-letter topic, after any pending deletion of it, which would delete the message.
     async fn topic_of_group(&self, name: &str, queues: u32) -> Result<Topic, Refused> {
         self.catch_up().await?;
         self.wait_for_deletion(name).await?;

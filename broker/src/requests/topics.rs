@@ -1,5 +1,5 @@
-//! What operators and the name cluster ask about topics: their queues and sizes (21, 202, 300, 305, 351), and changes
-//! (17, 215). Source: RocketMQ `AdminBrokerProcessor`.
+//! Requests about topics, from operators and from the name cluster: their settings, offsets and consumer groups, and
+//! their creation, change and deletion. Source: RocketMQ `AdminBrokerProcessor`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -122,8 +122,8 @@ impl Service {
         Ok(done())
     }
 
-    /// DELETE_TOPIC_IN_BROKER (215). The name cluster learns of it. The messages are gone, and groups begin anew in a
-    /// topic that is created under that name later.
+    /// DELETE_TOPIC_IN_BROKER (215). The deletion is reported to the name cluster. The messages are gone, and groups start
+    /// from the beginning in a topic that is created under that name later.
     pub(super) async fn delete_topic(self: Arc<Self>, request: RemotingCommand) -> Answer {
         let name = TopicHeader::from_ext(&request.ext)?.topic;
         let position = LogPosition::of(&request.ext)?;
@@ -141,8 +141,8 @@ impl Service {
         Ok(done())
     }
 
-    /// Creates or changes a topic, and its attributes by RocketMQ's list of changes, unless a later change has been made
-    /// already.
+    /// Creates or changes a topic, unless a later change has been made already. `attributes` lists changes of its
+    /// attributes, in RocketMQ's format.
     pub(super) async fn set_topic(
         &self,
         name: &str,
@@ -172,11 +172,11 @@ impl Service {
         let before = if is_new { Attributes::new() } else { self.attributes.of(name) };
         let attributes = attributes::changed(&before, is_new, attributes)?;
         if is_new {
-            // These come first, because some attributes cannot be added to a topic that exists.
+            // The attributes are stored first, because some cannot be added to a topic that exists.
             self.attributes.set(name, attributes.clone()).await?;
         }
         if position.is_some() {
-            // The name cluster had this change first.
+            // The change comes from the name cluster, so it needs no confirmation.
             self.name_cluster.unconfirmed.remove(name);
         } else if is_new {
             self.name_cluster.unconfirmed.add(name);

@@ -59,7 +59,7 @@ async fn changes_stay_whenever_the_process_ends() {
     let path = directory.path().join("numbers.json");
     let file = open(&path).unwrap();
     let mut most = 0;
-    // So many that the table is written whole now and then.
+    // These are so many changes that the whole table is written several times.
     for number in 1..=3000_u64 {
         let name = format!("{}", number % 50);
         file.set(&name, (number % 7 > 0).then_some(number)).await.unwrap();
@@ -69,7 +69,7 @@ async fn changes_stay_whenever_the_process_ends() {
         }
     }
     assert!((CHANGES_BYTES..CHANGES_BYTES + 1000).contains(&most), "{most}");
-    // An earlier release reads the table alone.
+    // An earlier release reads only the main file.
     let expected = file.get();
     tokio::task::spawn_blocking(move || file.finish()).await.unwrap();
     assert_eq!(read::<Numbers>(&path, "").unwrap(), *expected);
@@ -116,7 +116,7 @@ async fn what_was_not_decided_or_not_written_changes_nothing() {
     file.change("a", |_| Err(Refused::system("no")), |_| ()).await.unwrap_err();
     assert_eq!(file.get(), before);
     std::fs::remove_dir_all(path.parent().unwrap()).unwrap();
-    // Into a file that has gone; then there is no place for a new one.
+    // This change goes into the open file, which was deleted. After that, no new file can be created.
     file.set("b", Some(1)).await.unwrap();
     file.replace(|table| table.of.clear()).await.unwrap_err();
     file.set("c", Some(1)).await.unwrap_err();

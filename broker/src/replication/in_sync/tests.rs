@@ -21,9 +21,9 @@ enum Step {
     Ask,
     /// The request under way is applied, and answered.
     Answer,
-    /// It is surely not applied.
+    /// The request under way is certainly not applied.
     Refuse,
-    /// It gets no answer, and may arrive at any later time.
+    /// The request under way gets no answer, and may arrive at any later time.
     TimeOut,
     Arrive(usize),
     /// A heartbeat brings the set.
