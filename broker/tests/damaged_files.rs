@@ -1,4 +1,4 @@
-//! Damaged files of the broker's own, the store's aside: the start is refused and names the file,
+//! Damage in the broker's files outside the store: the start is refused and names the file,
 //! without a panic and without taking much more memory than the file has, and nothing is lost.
 //!
 //! One test in an executable of its own: the allocator counts for the whole process.
@@ -22,14 +22,14 @@ const FILES: [&str; 5] = [
     "consumerOffset.json",
     "delayOffset.json",
 ];
-/// Damages of each file, at least, that must be found.
+/// At least this many damaged versions of each file must be refused.
 const MALFORMED: usize = 200;
-/// Times the file's bytes.
+/// A refused start may use this multiple of the file's size in memory.
 const FACTOR: usize = 4;
-/// For what does not grow with the file: the rest of a start.
+/// The further memory that a start may use, whatever the file's size.
 const BESIDES_BYTES: usize = 256 * 1024;
 
-/// A file cut, with bytes changed, with a piece repeated, or with other things in it.
+/// Damaged versions of a file: truncated, with bytes changed, with a piece repeated, or with other content.
 fn damaged(good: &[u8], random: &mut Random) -> Vec<Vec<u8>> {
     let mut all: Vec<Vec<u8>> = (0..100).map(|n| good[..n * good.len() / 100].to_vec()).collect();
     let byte = |random: &mut Random| [0, 0xFF, b'[', b'{', b'"', b'}', b',', b'-'][random.below(8)];
@@ -83,7 +83,7 @@ async fn a_damaged_file_is_named_and_nothing_is_lost() {
             let shown = String::from_utf8_lossy(&bytes[..bytes.len().min(200)]);
             if let Err(error) = read {
                 refused += 1;
-                // One file may say what does not fit what another says: whose broker it is, say.
+                // A damaged identity may be refused as that of another broker, and that error does not name the file.
                 assert!(error.contains(name) || name == "identity.json", "{error} of {shown}");
                 let allowed = FACTOR * bytes.len() + BESIDES_BYTES;
                 assert!(took <= allowed, "{name}: {took} bytes for {}: {shown}", bytes.len());

@@ -1,4 +1,4 @@
-//! The broker's view of a full disk is the operator's.
+//! The broker measures the used share of the disk as `df` does.
 //!
 //! This test has a program to itself. Until `df` has started, the child process holds every file lock of this one, and
 //! another test that opens a data directory again would find it in use.
@@ -17,6 +17,6 @@ fn the_used_share_is_what_df_shows() {
     let percent: f64 = shown.lines().last().unwrap().trim().trim_end_matches('%').parse().unwrap();
     let difference = store.reader().stats().disk_used_ratio * 100.0 - percent;
     store.close();
-    // It rounds up; and others may write meanwhile.
+    // `df` rounds up, and other processes may write meanwhile.
     assert!(difference.abs() <= 2.0, "{difference} beside {shown}");
 }

@@ -34,7 +34,7 @@ async fn child() {
     let dir = std::env::var_os(DIR).expect("the parent says where");
     let dir = Path::new(&dir);
     know(&dir.join("data"), &["T0", "T1"]);
-    // Nobody listens there; a broker serves all the same. Checkpoints come so often that kills meet them.
+    // No name cluster listens there, and the broker serves anyway. Checkpoints are so frequent that kills interrupt them.
     let config = config("http://127.0.0.1:9", &dir.join("data"), &["--checkpoint-interval=20ms"]);
     let mut broker = Broker::start(config).await.expect("it starts");
     std::fs::write(dir.join("addr"), broker.addr().to_string()).expect("written");
@@ -62,7 +62,7 @@ async fn sender(addr: String, name: String, count: Arc<AtomicU64>) -> Acknowledg
         let body = format!("{name} {turn} {}", "x".repeat((turn as usize * 97) % 1500));
         let topic = format!("T{}", turn % 2);
         let asked = send(&header(&topic, queue), body.clone());
-        // An error: it has been killed.
+        // An error means that the broker has been killed.
         let Ok(answer) = client.invoke(&addr, asked, Duration::from_secs(20)).await else { break };
         if answer.code == 0 {
             let sent = SendResponse::from_ext(&answer.ext).unwrap();
@@ -73,7 +73,7 @@ async fn sender(addr: String, name: String, count: Arc<AtomicU64>) -> Acknowledg
     acknowledged
 }
 
-/// What is wrong on the disk would panic here.
+/// Panics if anything is wrong with the data on the disk.
 fn judge(data: &Path, acknowledged: &Acknowledged) {
     let log_id = log_id(data).unwrap();
     let options = StoreOptions { segment_bytes: 128 * 1024, ..StoreOptions::of(log_id) };
@@ -89,7 +89,7 @@ fn judge(data: &Path, acknowledged: &Acknowledged) {
     rebuilt.close();
     store.close();
 
-    // The decoder compares each body with its checksum, the commit marks all the rest.
+    // The decoder checks each body against its checksum, and the commit marks cover all other bytes.
     let stored = read_all(data, log_id).unwrap();
     let (mut next_offsets, mut places) = (BTreeMap::new(), BTreeMap::new());
     for message in &stored {
@@ -116,12 +116,12 @@ async fn fifty_kills_lose_nothing_and_leave_queues_as_a_rebuild_gives_them() {
         let count = Arc::new(AtomicU64::new(0));
         let start = |n| sender(addr.clone(), format!("{kill}/{n}"), count.clone());
         let senders: JoinSet<_> = (0..SENDERS).map(start).collect();
-        // At another point of the load each time.
+        // Each kill comes at another point of the load.
         let goal = 5 + kill * 37 % 90;
         until_true("enough are acknowledged", || count.load(Ordering::Relaxed) >= goal).await;
         drop(child);
         acknowledged.extend(senders.join_all().await.into_iter().flatten());
-        // Every other time the broker recovers by itself.
+        // After every other kill the store is not opened here, so that the next broker does the recovery.
         if kill % 2 == 1 {
             judge(&data, &acknowledged);
         }

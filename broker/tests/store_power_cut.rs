@@ -17,7 +17,7 @@ const CUTS: u64 = 24;
 const ACKNOWLEDGEMENTS: u64 = 60;
 const MESSAGES_EACH: u64 = 3;
 
-/// `async`: the log is synchronised for checkpoints only, though its messages are acknowledged.
+/// With the value `async`, the log is synced only for checkpoints, although its messages are acknowledged.
 const FLUSH: &str = "SIGNPOST_BROKER_POWER_CUT_FLUSH";
 
 fn options() -> StoreOptions {
@@ -43,7 +43,7 @@ fn message(number: u64) -> StoredMessage {
     }
 }
 
-/// The process that is watched. It opens the store twice, so that a recovery is in the record.
+/// The process whose system calls are recorded. It opens the store twice, so that the recording includes a recovery.
 #[tokio::test]
 #[ignore = "no test of its own: the entry point of the process that the tests below start under strace"]
 async fn child() {
@@ -97,7 +97,7 @@ fn check(image: &Path, acknowledgements: u64) -> Result<(), Box<dyn std::error::
     if is_equal { Ok(()) } else { Err("queues and index are not what a rebuild gives".into()) }
 }
 
-/// Cuts the power all over the record, and returns what was wrong afterwards.
+/// Cuts the power at points all over the recording, and returns what was wrong afterwards.
 fn cuts(flush: &str) -> Vec<String> {
     let acknowledgements = (0..CUTS).map(|cut| 1 + cut * (ACKNOWLEDGEMENTS - 2) / CUTS);
     let judge = |image: &Path, count| check(image, count).map_err(|wrong| wrong.to_string());

@@ -1,6 +1,6 @@
-//! Brokers on hosts whose wall clock is wrong, and is set: nothing is lost, late or early.
+//! Brokers on hosts whose wall clock is wrong, or is changed: nothing is lost, late or early.
 //!
-//! Each test runs once more, in a process of its own, whose wall clock it turns (`support/clock.c`).
+//! Each test runs itself again in a child process, whose wall clock it can set (`support/clock.c`).
 
 mod support;
 
@@ -20,16 +20,16 @@ const LATE_MAX: Duration = Duration::from_secs(3);
 struct WallClock(PathBuf);
 
 impl WallClock {
-    /// Sets it ahead of the right time, or back.
+    /// Sets the clock this many seconds ahead of the right time; a negative number sets it back.
     fn set(&self, seconds: i64) {
-        // Whole at every moment.
+        // The file is replaced by a rename, so that a reader never sees a part of it.
         let next = self.0.with_extension("next");
         std::fs::write(&next, seconds.to_string()).unwrap();
         std::fs::rename(next, &self.0).unwrap();
     }
 }
 
-/// The clock to turn; none in the first process, once the test has passed in the second.
+/// In the child process, returns the clock to set. In the parent, runs the test in a child and returns `None`.
 fn wall_clock(test: &str) -> Option<WallClock> {
     if let Some(path) = std::env::var_os("CLOCK_FILE") {
         return Some(WallClock(path.into()));
@@ -53,7 +53,7 @@ fn wall_clock(test: &str) -> Option<WallClock> {
     None
 }
 
-/// As if the machine had been booted since the broker was there.
+/// Changes the file `clock` as if the machine had rebooted since the broker last ran.
 fn reboot(data_dir: &Path) {
     let path = data_dir.join("clock");
     let line = std::fs::read_to_string(&path).unwrap();
@@ -77,7 +77,7 @@ async fn delays_are_exact_however_the_clock_is_set() {
         sent.push((asked, Instant::now(), step.to_string()));
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    // Another process goes on, on another clock.
+    // The broker restarts under yet another wall clock.
     let stage = stage.restart_after(|_| clock.set(-TWENTY_YEARS), &options).await;
     let consumer = stage.consumer(&["T"]).await;
     for (offset, (asked, stored, body)) in (1..).zip(sent) {

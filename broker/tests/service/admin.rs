@@ -41,7 +41,7 @@ async fn topics_are_made_changed_shown_and_deleted_and_the_name_cluster_knows() 
         told.last() == Some(&&None) && told.len() >= 2
     };
     stage.names.until("told of it all", is_told).await;
-    // Made anew it is empty.
+    // A topic that is created again is empty.
     assert_eq!(operator.call(17, &topic("Made", "3", "6")).await.code, 0);
     assert_eq!(operator.pull("Made", 2, 0).await.remark, "NO_MESSAGE_IN_QUEUE");
 }

@@ -60,7 +60,7 @@ async fn offsets_are_kept_and_an_answered_one_survives_a_crash() {
     let stage = Stage::with_messages("T", 1, &["0", "1", "2"]).await;
     let consumer = stage.client("c");
     let query = [("consumerGroup", "g"), ("topic", "T"), ("queueId", "1")];
-    // A young queue is read from its beginning by a new group, unless it asks to be told.
+    // A new group reads a young queue from its beginning, unless it sets `setZeroIfNotFound=false`.
     let young = consumer.call(14, &query).await;
     assert_eq!((young.code, young.ext.get("offset")), (0, Some("0")));
     let strict = [&query[..], &[("setZeroIfNotFound", "false")]].concat();
@@ -75,7 +75,7 @@ async fn offsets_are_kept_and_an_answered_one_survives_a_crash() {
     let stage = stage.crash().await;
     let consumer = stage.client("c");
     assert_eq!(consumer.progress("T", "1").await, "2");
-    // One that nobody waits for is there after an orderly stop.
+    // A one-way commit is on disk after an orderly stop.
     let commit = command(15, &[&query[..], &[("commitOffset", "3")]].concat());
     let connection = signpost_remoting::Client::new(Default::default());
     let address = stage.broker.addr().to_string();

@@ -19,7 +19,7 @@ async fn a_group_goes_on_from_where_it_is_set_whether_it_is_there_or_not() {
     consumer.subscribe(&[("T", "*")]).await;
     assert_eq!(consumer.commit("T", "1", "3").await, 0);
 
-    // Its consumer learns of it from its next pull; what it reports before that is not taken.
+    // The consumer learns of the reset from its next pull. Offsets that it commits before that are ignored.
     assert_contains(&text(&reset(&[]).await), &[r#""queueId":1,"topic":"T"}:0"#]);
     assert_eq!(consumer.commit("T", "1", "3").await, 0);
     assert_eq!(consumer.progress("T", "1").await, "0");
@@ -40,7 +40,7 @@ async fn a_group_goes_on_from_where_it_is_set_whether_it_is_there_or_not() {
     let moved = consumer.pull("T", 1, 3).await;
     assert_eq!((moved.code, moved.next), (response::PULL_OFFSET_MOVED, 0), "{moved:?}");
 
-    // To the end, and not ahead without force.
+    // A reset to the end of the queue works, but a reset without force never moves the offset forward.
     assert!(text(&reset(&[("timestamp", "-1")]).await).contains(r#""queueId":1,"topic":"T"}:3"#));
     let back = reset(&[("queueId", "1"), ("offset", "1")]).await;
     assert_eq!(text(&back).matches("queueId").count(), 1);

@@ -1,4 +1,4 @@
-//! Nonsense under every request code is answered, harms nobody, and makes nothing that it may not.
+//! Nonsense under the request codes in `CODES` is answered, and does not harm the messages of another topic.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ const CODES: [i32; 31] = [
     202, 203, 204, 207, 208, 215, 300, 351,
 ];
 
-/// Every field that any of these calls reads.
+/// Most of the fields that these requests read.
 #[rustfmt::skip]
 const FIELDS: [&str; 46] = [
     "a", "b", "c", "d", "e", "f", "g", "h", "i", "j", "k", "l", "m", "producerGroup", "topic",
@@ -43,7 +43,7 @@ async fn nonsense_is_answered_and_harms_nobody() {
     let address = stage.broker.addr().to_string();
     for number in 0..3_000 {
         let mut request = request(&mut random, &CODES, &FIELDS, &VALUES, &BODIES);
-        // Pulls that wait would only take their time.
+        // A pull that is held would only make the test slow.
         request.ext.insert("suspendTimeoutMillis", "1");
         let (code, fields) = (request.code, request.ext.clone());
         let answer = peer.invoke(&address, request, Duration::from_secs(10)).await;

@@ -70,7 +70,7 @@ async fn a_pull_too_many_is_told_to_come_back_soon() {
     assert_eq!((sent.code, pulled.bodies()), (0, vec!["second"]));
     let again = consumer.pull_held("T", 0, 2, 10).await;
     assert_eq!(again.code, response::PULL_NOT_FOUND, "its place is free again");
-    // So it is when the connection of the one that waits ends.
+    // The place is also freed when the connection of the held pull ends.
     let other = stage.member("g", "c2", &["T"]).await;
     let refused = async {
         consumer.until_pulls_are_held(1).await;
@@ -97,7 +97,7 @@ async fn connections_are_bounded_and_silent_ones_are_closed() {
     let ended = timeout(PATIENCE, silent.read(&mut byte)).await.expect("it is closed");
     assert!(matches!(ended, Ok(0) | Err(_)), "nothing was asked, nothing is said: {ended:?}");
     assert!(opened.elapsed() >= Duration::from_millis(500), "{:?}", opened.elapsed());
-    // It was turned away, or waited for the place and then fell silent itself.
+    // The second connection was refused, or it waited for the place and was then closed as idle too.
     let ended = timeout(PATIENCE, second.read(&mut byte)).await.expect("it is closed");
     assert!(matches!(ended, Ok(0) | Err(_)), "{ended:?}");
     // This request waits for no disk, so it is answered within the short idle time.
@@ -108,7 +108,7 @@ async fn connections_are_bounded_and_silent_ones_are_closed() {
 #[tokio::test]
 async fn a_pull_of_what_has_gone_is_told_where_to_go_on() {
     let stage = Stage::with_messages("T", 0, &[&*"x".repeat(10_000); 40]).await;
-    // What is older than a moment goes; a broker looks when it starts, and then every ten seconds.
+    // Full segments older than 2 ms are removed. A broker checks when it starts, and then every ten seconds.
     let stage = stage.restart(&["--delay-levels=1ms", "--retention=2ms"]).await;
     let consumer = stage.consumer(&["T"]).await;
     let pull = || consumer.pull("T", 0, 0);
@@ -130,7 +130,7 @@ async fn a_pull_of_what_has_gone_is_told_where_to_go_on() {
 #[tokio::test]
 async fn a_disk_above_its_mark_refuses_sends_and_serves_pulls() {
     let stage = Stage::with_messages("T", 1, &["hello"]).await;
-    // Every disk is used a little.
+    // No disk is completely empty, so a limit of 0 is always exceeded.
     let full = ["--disk-clean-above=0", "--disk-refuse-above=0", "--metrics-listen=127.0.0.1:0"];
     let stage = stage.restart(&full).await;
     let send = async |stage: &Stage| stage.producer().send("T", 1, "hello").await;

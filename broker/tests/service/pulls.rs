@@ -53,7 +53,7 @@ async fn a_held_pull_is_answered_by_the_next_message_and_not_by_others() {
     }
     let (pulled, sent) = tokio::join!(held, producer.send("T", 0, "now"));
     assert_eq!((sent.code, pulled.bodies(), pulled.next), (0, vec!["now"], 2));
-    // And by the end of its time.
+    // A held pull is also answered when its time is up.
     let (begun, hold) = (Instant::now(), Duration::from_millis(300));
     let pulled = consumer.pull_held("T", 0, 2, 300).await;
     assert_eq!((pulled.code, pulled.next), (response::PULL_NOT_FOUND, 2));
@@ -92,7 +92,7 @@ async fn tags_are_filtered_here_by_their_hash() {
     assert_eq!((pulled.bodies(), pulled.next), (vec!["a1", "b1", "a2"], 5));
     let none = consumer.pull("T", 0, 3).await;
     assert_eq!((none.code, &*none.remark, none.next), (20, "NO_MATCHED_MESSAGE", 5));
-    // Held, it passes over what it does not want.
+    // A held pull skips the messages that its filter does not accept.
     let others = async {
         consumer.until_pulls_are_held(1).await;
         store("C", "c3").await;
@@ -100,7 +100,7 @@ async fn tags_are_filtered_here_by_their_hash() {
     };
     let (pulled, ()) = tokio::join!(consumer.pull_held("T", 0, 5, 20_000), others);
     assert_eq!((pulled.bodies(), pulled.next), (vec!["b2"], 7));
-    // The subscription may stand in the request.
+    // The request may carry the subscription itself.
     let mut own = consumer.pull_header("T", 0, 0);
     own.consumer_group = "stranger".to_owned();
     own.sys_flag = sys_flag::SUBSCRIPTION;
@@ -113,7 +113,7 @@ async fn tags_are_filtered_here_by_their_hash() {
         own.subscription = expression.map(str::to_owned);
         assert_eq!(consumer.pull_as(&own).await.bodies(), bodies, "{expression:?}");
     }
-    // As the lite pull consumers of 5.x ask.
+    // The lite pull consumers of 5.x ask in this way.
     own.sys_flag |= LITE_PULL;
     let lite = consumer.ask(RemotingCommand::request(361).with_ext(own.to_ext())).await;
     assert_eq!((lite.code, lite.remark.as_deref()), (0, Some("FOUND")));
@@ -199,7 +199,7 @@ async fn messages_are_found_by_key_by_id_and_by_time() {
     assert_eq!(consumer.offset(30, &nowhere).await, "0");
     let stored = consumer.call(32, &queue).await;
     assert_eq!(stored.ext.get("timestamp"), Some(&*all[0].store_timestamp_ms.to_string()));
-    // After all messages: what comes next, so that who begins "now" gets nothing old.
+    // A time after all messages finds the next offset, so that a consumer that begins "now" gets nothing old.
     for (time, boundary, expected) in [
         ("0", "LOWER", "0"),
         ("0", "UPPER", "0"),

@@ -46,7 +46,7 @@ async fn it_registers_once_renews_patches_and_unregisters() {
     assert_contains(&gone.query, &[&format!("incarnation={incarnation}"), "epoch=7"]);
     assert_eq!(names.fake.count(&Method::PUT, ""), 1);
 
-    // The next process is above it, and knows the topic.
+    // The next process has a higher incarnation, and knows the topic.
     let stage = Stage::start_on(names, directory, &[]).await;
     stage.names.until_registered(2).await;
     let next = stage.names.tables().registrations[1].clone();

@@ -25,7 +25,7 @@ async fn a_delayed_message_comes_when_it_is_due_as_it_was_sent() {
     assert_eq!(later.born_timestamp_ms, 1_700_000_000_000);
     assert_eq!(later.property("TAGS"), Some("TagA"));
     assert_eq!(later.property("UNIQ_KEY"), Some("ID1"));
-    // RocketMQ leaves these in.
+    // RocketMQ keeps these properties too.
     assert_eq!((later.property("DELAY"), later.property("REAL_QID")), (Some("2"), Some("2")));
     assert!(later.store_timestamp_ms - sooner.store_timestamp_ms >= 1_000);
 }
@@ -57,7 +57,7 @@ async fn delayed_messages_come_in_spite_of_fewer_levels_fewer_queues_or_a_shorte
     stage.producer().store_delayed("T", 2, "3", "its level and queue have gone").await;
     let fewer = [("topic", "T"), ("readQueueNums", "2"), ("writeQueueNums", "2"), ("perm", "6")];
     assert_code(&stage.producer().call(17, &fewer).await, 0);
-    // A power cut has taken five delivered messages of level 1.
+    // A power cut has lost five delivered messages of level 1.
     let progress = r#"{"offsetTable":{"1":5}}"#;
     let ahead = |data: &Path| std::fs::write(data.join("delayOffset.json"), progress).unwrap();
     let stage = stage.restart_after(ahead, &["--delay-levels=1h"]).await;
@@ -156,7 +156,7 @@ async fn what_fails_comes_again_until_it_becomes_a_dead_letter() {
     assert_eq!((dead.reconsume_times, dead.property("DELAY")), (3, None));
     assert_eq!(dead.property("DLQ_ORIGIN_TOPIC"), Some("T"));
     assert_eq!(dead.body, "poison");
-    // At once, if the consumer says so.
+    // With delay level -1 a message becomes a dead letter at once.
     send_back(&consumer, &first, &[("delayLevel", "-1")]).await;
     assert_eq!(consumer.first("%DLQ%g", 0, 1).await.body, "poison");
 
@@ -191,7 +191,7 @@ async fn a_client_may_send_the_retry_itself() {
     let dead = consumer.first("%DLQ%g", 0, 0).await;
     assert_eq!((&dead.body[..], dead.reconsume_times), (&b"enough"[..], 3));
     assert_eq!(dead.property("DELAY"), None);
-    // Ordered consumers send only what they have given up, those of 4.9 at the maximum already.
+    // Ordered consumers send only what they have given up. Those of 4.9 do so when the count equals the maximum.
     producer.store("T", 0, &["creates the topic"]).await;
     assert!(text(&consumer.lock(41, "T", &[0]).await).contains("queueId"));
     assert_eq!(retry(2, "poison").await.code, 0);

@@ -136,7 +136,7 @@ async fn a_directory_in_use_is_refused_with_the_reason() {
     assert!(error.contains("in use by another broker process"), "{error}");
 }
 
-/// A delay that cannot be kept is refused, and not forgotten.
+/// A delay that the broker cannot honour is refused, not ignored.
 #[tokio::test]
 async fn a_delay_that_is_no_number_is_refused_on_all_ways_in() {
     let stage = Stage::start(&[]).await;

@@ -1,4 +1,4 @@
-//! The broker's topics and those of the name cluster are the same: what is acknowledged can be found.
+//! The broker's topics agree with those of the name cluster, so that consumers can find every acknowledged message.
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -42,7 +42,7 @@ async fn a_deleted_topic_stays_deleted_and_one_made_anew_begins_empty() {
     stage.names.until_registered(2).await;
     assert!(!stage.names.tables().registrations[1].topics.contains_key("T"));
 
-    // A message makes it anew: the name cluster has it before the sender is answered.
+    // A message creates the topic again. The name cluster has the topic before the sender is answered.
     stage.producer().store("T", 0, &["new"]).await;
     assert!(stage.names.tables().topics().contains_key("T"));
     assert_eq!(stage.consumer(&["T"]).await.pull("T", 0, 0).await.bodies(), ["new"]);
@@ -137,7 +137,7 @@ async fn a_change_that_arrives_late_changes_nothing() {
     let too_long = [("topic", "T"), ("signpostIndex", "9"), ("signpostCluster", &"c".repeat(128))];
     assert_eq!(consumer.call(215, &too_long).await.code, response::SYSTEM_ERROR);
     assert_eq!(consumer.pull("T", 3, 0).await.bodies(), ["kept"]);
-    // That of a tool, which has no place in the log, is carried out whenever it comes.
+    // A tool's change has no position in the name cluster's log, so it is carried out whenever it comes.
     assert_eq!(consumer.call(215, &[("topic", "T")]).await.code, 0);
     assert_eq!(consumer.pull("T", 3, 0).await.code, TOPIC_NOT_EXIST);
 }
@@ -160,7 +160,7 @@ async fn without_automatic_creation_only_operators_create_topics() {
     let operator = stage.client("c");
     assert_eq!(operator.call(17, &topic_fields("New", "2", "6")).await.code, 0);
     producer.store("New", 1, &["x"]).await;
-    // One that was created in the name cluster is served as it was created there.
+    // A topic that was created in the name cluster is served with the queues that it has there.
     stage.names.set_route("Wide", &route(12, 6));
     producer.store("Wide", 11, &["x"]).await;
     assert_eq!(producer.send("Wide", 12, "x").await.code, 1);
@@ -243,7 +243,7 @@ async fn a_message_for_a_new_topic_waits_until_the_name_cluster_has_it() {
     let stage = Stage::start(&[]).await;
     let producer = stage.producer();
     stage.names.until_registered(1).await;
-    // It never says that it has the topic.
+    // The name cluster's route never lists this broker for the topic.
     stage.names.set_route("T", r#"{"queueDatas":[]}"#);
     let refused = producer.send("T", 0, "x").await;
     assert_code(&refused, SERVICE_NOT_AVAILABLE);
@@ -263,7 +263,7 @@ async fn a_new_topic_that_the_name_cluster_has_missed_is_reported_again() {
     stage.names.until("it has the topic", |tables| tables.topics().contains_key("T")).await;
 }
 
-/// Its registration brings the topic back into the routes, if replicas cannot call it.
+/// The broker's registration brings the topic back into the routes, if replicas cannot call the broker.
 #[tokio::test]
 async fn a_topic_that_was_deleted_while_the_broker_was_away_takes_no_message() {
     let names = Names::start().await;
@@ -344,7 +344,7 @@ async fn until_created_anew(stage: &Stage) {
     assert_eq!(stage.consumer(&["T"]).await.pull("T", 0, 0).await.bodies(), ["new"]);
 }
 
-/// The broker deletes it again until that succeeds. So does its next process, as long as the deletion is pending.
+/// The broker repeats the deletion until it succeeds. So does its next process, as long as the deletion is pending.
 #[tokio::test]
 async fn a_topic_whose_deletion_has_failed_or_is_pending_takes_no_message() {
     let (stage, obstacle) = failing_to_delete().await;

@@ -1,4 +1,4 @@
-//! A client that speaks RocketMQ's protocol word by word.
+//! A test client that sends raw requests of RocketMQ's protocol.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,7 +26,7 @@ pub fn header(topic: &str, queue_id: i32) -> SendHeader {
     SendHeader { flag: 5, properties: text, ..send_header(topic, queue_id) }
 }
 
-/// The same with one more property.
+/// Like [`header`], with one more property.
 pub fn header_with(topic: &str, queue_id: i32, key: &str, value: &str) -> SendHeader {
     let mut header = header(topic, queue_id);
     properties::append(&mut header.properties, key, value);
@@ -59,7 +59,7 @@ pub fn batch_of(messages: &[(impl AsRef<str>, impl AsRef<str>)]) -> bytes::Bytes
     batch::encode(&inner.collect::<Vec<_>>()).unwrap()
 }
 
-/// Notes the groups that a consumer is told have changed. A tool's question is answered with what was asked.
+/// Records the groups whose change a consumer is notified of. Any other request is answered with a summary of it.
 fn answer(pushes: &Mutex<Vec<String>>, request: RemotingCommand) -> Reply {
     if request.is_oneway() {
         assert_eq!(request.code, 40);
@@ -174,7 +174,7 @@ impl Peer {
         assert_code(&self.post(34, beat.to_json()).await, 0);
     }
 
-    /// Asks for queues of a topic for this member alone (41), or gives them back (42).
+    /// Locks queues of a topic for this member (LOCK_BATCH_MQ, 41), or unlocks them (UNLOCK_BATCH_MQ, 42).
     pub async fn lock(&self, code: i32, topic: &str, queues: &[i32]) -> RemotingCommand {
         let queue = |queue_id: &i32| QueueRef {
             broker_name: "broker-a".to_owned(),
@@ -202,7 +202,7 @@ impl Peer {
         }
     }
 
-    /// Pulls at once.
+    /// Pulls without waiting for messages.
     pub async fn pull(&self, topic: &str, queue_id: i32, from: i64) -> Pulled {
         self.pull_as(&self.pull_header(topic, queue_id, from)).await
     }
@@ -242,7 +242,7 @@ impl Peer {
         panic!("nothing has come to {topic}");
     }
 
-    /// Waits until it has been pushed this many times.
+    /// Waits until the broker has notified this client of a change of its group this many times.
     pub async fn until_pushed(&self, times: usize) {
         soon(&format!("pushed {times} times"), async || self.pushed() >= times).await;
         assert!(self.pushes.lock().iter().all(|group| *group == self.group));

@@ -68,7 +68,7 @@ impl Stage {
         self.member("g", "c", topics).await
     }
 
-    /// The same in any group, and with any id.
+    /// Like `consumer`, in any group and with any id.
     pub async fn member(&self, group: &str, id: &str, topics: &[&str]) -> Peer {
         let consumer = Peer::new(&self.broker, group, id);
         let all: Vec<_> = topics.iter().map(|topic| (*topic, "*")).collect();
@@ -82,12 +82,12 @@ impl Stage {
         Self { broker: start(&self.config).await, ..self }
     }
 
-    /// Stops the broker in order, and starts one with these options on its directory.
+    /// Stops the broker cleanly, and starts one with these options on its directory.
     pub async fn restart(self, options: &[&str]) -> Self {
         self.restart_after(|_| (), options).await
     }
 
-    /// The same, and does something with the directory in between.
+    /// Like `restart`, and calls `between` with the directory while no broker runs.
     pub async fn restart_after(self, between: impl FnOnce(&Path), options: &[&str]) -> Self {
         let Self { names, broker, directory, .. } = self;
         assert!(broker.shutdown().await.is_clean());
@@ -95,7 +95,7 @@ impl Stage {
         Self::start_on(names, directory, options).await
     }
 
-    /// Stops the broker in order, and returns the messages that it has stored.
+    /// Stops the broker cleanly, and returns the messages that it has stored.
     pub async fn stop(self) -> Vec<StoredMessage> {
         assert!(self.broker.shutdown().await.is_clean());
         let data_dir = self.directory.path();
@@ -112,7 +112,7 @@ pub fn config(names: &str, data_dir: &Path, options: &[&str]) -> BrokerConfig {
         "--message-size-max=16KiB",
         "--segment-size=128KiB",
         "--pending-max=8MiB",
-        // However full the disk of this machine is.
+        // The tests must pass however full the disk of this machine is.
         "--disk-clean-above=1",
         "--disk-refuse-above=1",
         &format!("--namesrv={names}"),
@@ -136,7 +136,7 @@ pub fn know(data_dir: &Path, topics: &[&str]) {
     std::fs::write(file, table).unwrap();
 }
 
-/// Starts a broker on a directory that a former one, just dropped, may not have left yet.
+/// Starts a broker, and retries while a former one that was just dropped still locks the directory.
 pub async fn try_start(config: &BrokerConfig) -> Result<Broker, StartError> {
     let start = || async {
         match Broker::start(config.clone()).await {
