@@ -41,12 +41,12 @@ pub enum AccessRole {
 #[display(rename_all = "lowercase")]
 #[serde(rename_all = "lowercase")]
 pub enum AccessMode {
-    /// It is done. Nobody is checked.
+    /// The call is executed. Nobody is checked.
     #[default]
     Open,
-    /// It is done, and listed as one that would be refused.
+    /// The call is executed, and listed as one that would be refused.
     Observe,
-    /// It is refused.
+    /// The call is refused.
     Enforced,
 }
 
@@ -112,7 +112,7 @@ pub struct PutCredential {
 pub enum NewProof {
     /// The SHA-256 of a token's text, as 64 hexadecimal digits. HTTP requests carry the token itself.
     TokenSha256(String),
-    /// RocketMQ's programs sign with it. The replicas need the secret itself, and store it encrypted.
+    /// A key with which RocketMQ's programs sign requests. The replicas need the secret itself, and store it encrypted.
     SigningKey(SigningKey),
     /// A DNS name in client certificates that the replicas' trusted authority has issued.
     Certificate(String),
@@ -135,7 +135,7 @@ pub struct SigningKey {
 pub struct ProofAdded {
     /// Log index at which it was added.
     pub index: u64,
-    /// Names it in lists, and when it is revoked.
+    /// The proof's name in lists, and in the call that revokes it.
     pub label: String,
 }
 
@@ -148,12 +148,12 @@ pub struct PutAccessMode {
     /// Whether callers without a credential may read. `None` keeps the present setting.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub anonymous_reads: Option<bool>,
-    /// Enforces access control although calls of the last day would be refused, or a member does not answer.
+    /// Enforces access control even if calls of the last 24 hours would have been refused, or a member does not answer.
     #[serde(default, deserialize_with = "null_is_default")]
     pub force: bool,
 }
 
-/// Answer to `GET /v1/access/refusals`, and to `DELETE`, which forgets what it answers.
+/// Answer to `GET /v1/access/refusals`, and to `DELETE`, which returns the refusals and clears them.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Refusals {

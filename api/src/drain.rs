@@ -15,9 +15,9 @@ pub const DRAIN_MS: RangeInclusive<u64> = 1_000..=30 * 24 * 3_600_000;
 pub struct PutDrain {
     /// How long it lasts from now on, in milliseconds.
     pub for_ms: u64,
-    /// Why, for whoever finds it.
+    /// The reason for the drain, for other operators to read.
     pub reason: String,
-    /// Also if the broker has the last writable queues of a topic, or queues of an ordered or static topic.
+    /// Drains the broker even if it has the last writable queues of a topic, or queues of an ordered or static topic.
     #[serde(default, deserialize_with = "null_is_default")]
     pub force: bool,
 }
@@ -41,7 +41,7 @@ pub struct DrainEntry {
     pub index: u64,
     /// How long it will still last, in milliseconds.
     pub left_ms: u64,
-    /// Why.
+    /// The reason that was given for the drain.
     pub reason: String,
     /// Who has asked for it.
     pub by: Author,

@@ -29,7 +29,7 @@ pub struct GroupEntry {
     pub in_sync_epoch: i32,
     /// The member that is made the master whenever it is in sync.
     pub preferred: Option<u64>,
-    /// Why it has no master that serves, and what helps.
+    /// Why the group has no working master, and what can be done about it.
     pub problem: Option<String>,
     /// Sorted by id.
     pub members: Vec<GroupMember>,
@@ -49,13 +49,13 @@ pub struct GroupMember {
     pub in_sync: bool,
     /// Whether it sends heartbeats.
     pub alive: bool,
-    /// How long ago any replica has heard it.
+    /// Milliseconds since any replica last received a heartbeat from this member.
     pub heard_ms: Option<u64>,
-    /// The last master epoch in its log then. -1: none.
+    /// The last master epoch in its log, as of that heartbeat. -1: none.
     pub log_epoch: Option<i32>,
-    /// The length of its log then, in bytes.
+    /// The length of its log in bytes, as of that heartbeat.
     pub max_offset: Option<i64>,
-    /// The length that its log is known to have had, if it reports less now, or nothing.
+    /// The length that its log is known to have had. It is set only if the member now reports a shorter log, or no length.
     pub former_max_offset: Option<i64>,
 }
 
@@ -67,7 +67,7 @@ pub struct Election {
     pub index: u64,
     /// The member that was elected.
     pub master: u64,
-    /// The epoch that it has begun.
+    /// The master epoch that this election started.
     pub master_epoch: i32,
     /// `first`, `preferred`, `operator` or `forced`; or what became of the former master: `gone`, `stopped`, `silent` or
     /// `restarted`.
@@ -80,7 +80,7 @@ pub struct Election {
 pub struct ElectMaster {
     /// `None` means the best of the other members that are in sync.
     pub member: Option<u64>,
-    /// Also if the member is not in sync, so that acknowledged messages may be lost.
+    /// Elects the member even if it is not in sync. Acknowledged messages may then be lost.
     #[serde(deserialize_with = "null_is_default")]
     pub force: bool,
 }
@@ -107,13 +107,13 @@ pub struct GroupRoles {
     pub ha_address: Option<String>,
     /// The ids of all members.
     pub members: BTreeSet<u64>,
-    /// Those that hold all acknowledged messages.
+    /// The members that hold all acknowledged messages.
     pub in_sync: BTreeSet<u64>,
     /// Rises with each change of the in-sync set.
     pub in_sync_epoch: i32,
 }
 
-/// What a member says of itself.
+/// What a member reports about itself and its log.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct MemberLog {
@@ -134,9 +134,9 @@ pub struct MemberLog {
 pub struct Join {
     /// The broker.
     pub log: MemberLog,
-    /// Tells its store from all others, so that a repeated request for an id gets the same one.
+    /// A unique id of the broker's store, so that a repeated request for a member id gets the same id.
     pub store: String,
-    /// Whether it begins anew. If it is the master, that ends its epoch.
+    /// Whether the broker is starting, or starting over. If it is the master, this ends its master epoch.
     #[serde(default, deserialize_with = "null_is_default")]
     pub starting: bool,
 }
@@ -159,7 +159,7 @@ pub struct Joined {
 pub struct MemberProgress {
     /// The broker.
     pub log: MemberLog,
-    /// The last answer of this replica. The next one waits for a change, a second at most.
+    /// The roles that this replica last returned. It delays its answer until they change, for at most a second.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub known: Option<GroupRoles>,
 }

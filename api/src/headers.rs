@@ -12,7 +12,7 @@ pub const LEADER: &str = "signpost-leader";
 pub const TERM: &str = "signpost-term";
 /// Node id of the answering replica.
 pub const NODE: &str = "signpost-node";
-/// The cluster's uuid. In a request: refuse (409 `other-history`) if you are another.
+/// The cluster's uuid. A replica refuses a request that names another cluster (409 `other-history`).
 pub const CLUSTER: &str = "signpost-cluster";
 /// Log index of the membership that the answering replica knows. When it rises, members were added,
 /// removed or moved to another address; `GET /v1/cluster` lists them.
@@ -21,7 +21,7 @@ pub const MEMBERS: &str = "signpost-members";
 pub const CONSISTENCY: &str = "signpost-consistency";
 /// Milliseconds since the start of the latest read-index round whose index this replica applied.
 pub const QUORUM_AGE_MS: &str = "signpost-quorum-age-ms";
-/// In a request: how many milliseconds the caller will wait. A replica that forwards the call passes the rest on.
+/// In a request: how many milliseconds the caller will wait. A replica that forwards the call passes on the time left.
 pub const DEADLINE_MS: &str = "signpost-deadline-ms";
 
 /// Media type of [`super::Problem`] (RFC 9457).

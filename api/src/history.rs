@@ -9,7 +9,7 @@ pub const EVENT_KINDS: [&str; 5] = ["broker", "topic", "kv", "access", "cluster"
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Author {
-    /// For people: `credential "ops" (token:1f0c9a3e)`, `an anonymous caller`, `the operator of replica 1`.
+    /// The caller, human-readable: `credential "ops" (token:1f0c9a3e)`, `an anonymous caller`, `the operator of replica 1`.
     pub who: String,
     /// The name of the credential, if the caller has shown one.
     pub credential: Option<String>,
@@ -33,13 +33,13 @@ pub struct Event {
     pub action: String,
     /// A broker name, a topic, `namespace/key` or a credential. Empty: the whole cluster.
     pub subject: String,
-    /// More about it, for people.
+    /// Human-readable details.
     pub detail: String,
     /// `None` means that the log does not say who has asked for it, or nobody has.
     pub by: Option<Author>,
-    /// The first of the topics whose queues have changed.
+    /// The topics whose queues have changed. A long list is truncated.
     pub topics: Vec<String>,
-    /// How many there are.
+    /// How many topics have changed, including those that are not listed.
     pub topic_count: u64,
 }
 
@@ -51,7 +51,7 @@ pub struct Events {
     pub events: Vec<Event>,
     /// Changes up to this log index are forgotten.
     pub floor: u64,
-    /// The `after` with which to ask for what follows.
+    /// The value to pass as `after` to get the following events.
     pub next: u64,
     /// Whether new log entries say who has asked for them, and when. They do once an upgrade is finished.
     pub names_callers: bool,
@@ -61,11 +61,11 @@ pub struct Events {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Finding {
-    /// For programs, for example `deleted`, `broker-expired` or `drained`.
+    /// The machine-readable cause, for example `deleted`, `broker-expired` or `drained`.
     pub cause: String,
     /// The broker name that it is about.
     pub broker: Option<String>,
-    /// For people.
+    /// A human-readable explanation.
     pub detail: String,
     /// The change that has caused it, if the history still has that.
     pub event: Option<Event>,

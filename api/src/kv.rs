@@ -18,7 +18,7 @@ pub struct PutKv {
 pub struct Kv {
     /// Its value.
     pub value: String,
-    /// Log index of its last change. A write with `if_index` succeeds only if that is this index.
+    /// Log index of its last change. A write with `if_index` succeeds only if `if_index` equals this index.
     pub modified: u64,
 }
 

@@ -15,7 +15,7 @@
 //! | [`todo`] | changes of topics that brokers have not made yet |
 //! | [`problem`] | RFC 9457 problem details and the reasons of a conflict |
 //! | [`Secret`] (this file) | text that is kept out of logs |
-//! | [`OPENAPI`] (`openapi.json`) | the description of all calls. It is written, not generated: tests hold it against the server |
+//! | [`OPENAPI`] (`openapi.json`) | the description of all calls. It is not generated; tests compare it with the server |
 //!
 //! Unknown fields of an answer are ignored, so that a newer replica can add some. Unknown fields of a
 //! request are refused (`deny_unknown_fields`), so that nobody overlooks a typing error. In both, `null`

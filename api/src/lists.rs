@@ -22,13 +22,13 @@ pub struct BrokerEntry {
     pub ha_address: Option<String>,
     /// Log index at which the registration began.
     pub epoch: u64,
-    /// The process that holds it.
+    /// Number of the process that holds the registration.
     pub incarnation: u64,
     /// Number of the last write of that process.
     pub seq: Option<u64>,
     /// How long it lives without a heartbeat, in milliseconds.
     pub lease_ttl_ms: u64,
-    /// As the broker reported it.
+    /// The version of the broker's topics, as the broker reported it.
     pub data_version: Option<DataVersion>,
     /// How many topics it registered.
     pub topics: Option<u64>,

@@ -87,7 +87,7 @@ pub struct Registration {
     /// `host:port` for replication.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ha_address: Option<String>,
-    /// As the broker reports it.
+    /// The version of the broker's topics, as the broker reports it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub data_version: Option<DataVersion>,
     /// All topics of the broker.
@@ -127,7 +127,7 @@ pub struct Patch {
     pub epoch: u64,
     /// Number of this write among those of the process.
     pub seq: u64,
-    /// As the broker reports it. None leaves it as it is.
+    /// The version of the broker's topics, as the broker reports it. None keeps the stored version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub data_version: Option<DataVersion>,
     /// New and changed topics. None (`null`) deletes a topic.
@@ -249,7 +249,7 @@ pub struct TopicChanged {
 pub struct MissingBroker {
     /// Its name.
     pub broker: String,
-    /// Why it has not, and what happens next.
+    /// Why the broker has not made the change, and what happens next.
     pub reason: String,
 }
 

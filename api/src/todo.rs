@@ -10,7 +10,7 @@ use super::TopicConfig;
 /// The KV namespace. Only the name service writes it; everybody may read it.
 pub const PENDING_TOPICS: &str = "SIGNPOST_PENDING_TOPICS";
 
-/// What one broker has to do with a topic. If both are given, it deletes the topic first.
+/// The changes of a topic that one broker still has to make. If both `delete` and `put` are set, it deletes first.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct TopicTodo {
