@@ -8,7 +8,7 @@
 //! | 503, 421, 429 of a proxy | next replica | next replica | **unknown** |
 //! | 401, 403 of a replica to a token or certificate | each replica once | each replica once | each replica once |
 //! | 404 of a replica whose release lacks the call | each replica once | each replica once | each replica once |
-//! | 503 `refused` to a change of access control, or to promoting or removing a non-member | failed | failed | failed |
+//! | 503 `refused` about access control, a drain, a group, or a node that is no member | failed | failed | failed |
 //! | other 4xx | failed | failed | failed |
 //!
 //! Answers of replicas have the header `Signpost-Index`. A proxy (Envoy) also answers 503 when the connection to the
@@ -214,7 +214,7 @@ impl Shared {
                 return Verdict::Stop(CallError::Failed(Cause::Malformed(why)));
             }
         };
-        // Encrypted connections may show a certificate.
+        // On an encrypted connection, a client certificate may identify the caller.
         let shows_proof =
             self.dialer.is_encrypted() || outgoing.headers().contains_key(header::AUTHORIZATION);
         // A caller may give up before the deadline. Its next write must not wait for the same hung replica.
@@ -235,7 +235,7 @@ impl Shared {
             }
         };
         let seen = self.observe(history.generation, &raw.freshness);
-        // A replica that has had no quorum since its start tells no age.
+        // A replica that has had no quorum since its start reports no quorum age.
         let age_ms = raw.freshness.quorum_age_ms;
         let is_unavailable = raw.status == 503 && raw.headers.contains_key(headers::INDEX);
         let lacks_quorum = age_ms.map_or(is_unavailable, |age_ms| age_ms > QUORUM_AGE_MAX_MS);
@@ -247,7 +247,7 @@ impl Shared {
         verdict
     }
 
-    /// The same for a call that is not repeated. It may take the attempt timeout, beyond the time that it asks to wait.
+    /// Makes a single attempt at this replica. Its time limit is the attempt timeout plus the request's `wait`.
     pub(crate) async fn attempt_once(
         &self,
         request: &Request,
@@ -302,7 +302,7 @@ impl Shared {
         builder.body(Full::new(request.body.clone()))
     }
 
-    /// Notes the history of an answer, and tells those who watch [`Client::history`](crate::Client::history).
+    /// Records which history an answer comes from, and notifies subscribers of [`Client::history`](crate::Client::history).
     fn observe(&self, generation: u64, freshness: &Freshness) -> AnswerHistory {
         let mut session = self.session.lock();
         let seen = session.observe(generation, freshness.cluster.as_deref());

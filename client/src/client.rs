@@ -29,9 +29,10 @@ pub(crate) use tables::waiting_request;
 
 /// A client of one name cluster. Clones share connections, the remembered index and history.
 ///
-/// A client that was given several replicas follows the cluster's members, so it also finds replicas that replace
-/// those. Each answer says whether the membership has changed. A client of a single replica, or with an admin token, does
-/// this only once it has kept a lease, watched routes or joined a group. Every client asks those that a removed replica names.
+/// A client that was given several replicas tracks the cluster's membership, so it also finds their replacements.
+/// Each answer says whether the membership has changed. A client of a single replica, or with an admin token, tracks it
+/// only once it has kept a lease, watched routes or joined a group. Every client uses the replicas that a removed replica
+/// refers it to.
 #[derive(derive_more::Debug, Clone)]
 #[debug("Client {{ replicas: {:?}, .. }}", self.replicas())]
 pub struct Client {
@@ -54,7 +55,7 @@ impl Client {
         Self::with_dialer(replicas, options, Arc::new(TcpDialer))
     }
 
-    /// The same over any network, for example over TLS ([`TlsDialer`](crate::TlsDialer)).
+    /// A client that connects through `dialer`, for example over TLS ([`TlsDialer`](crate::TlsDialer)).
     ///
     /// # Errors
     /// As [`Client::new`].
@@ -131,7 +132,7 @@ impl Client {
         })
     }
 
-    /// The same for a read where 404 means None.
+    /// Like `json`, for a read where 404 means None.
     pub(crate) async fn json_or_absent<T: DeserializeOwned>(
         &self,
         request: Request,

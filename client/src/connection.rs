@@ -28,7 +28,7 @@ const SLOW_CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 /// How many such attempts there may be for one replica. One is not enough, because a long poll may take its connection.
 const SLOW_CONNECTS_MAX: usize = 8;
 
-/// The end of a connection that takes requests.
+/// The handle through which requests are sent on a connection.
 type Sender = SendRequest<Full<Bytes>>;
 
 /// One replica's address and its idle connections.
@@ -38,7 +38,7 @@ pub(crate) struct Endpoint {
     pub(crate) number: usize,
     /// `host:port`, as dialled and as sent in `Host`.
     pub(crate) authority: String,
-    /// Each with the time since which it is idle.
+    /// Each connection, and when it became idle.
     idle: Mutex<Vec<(Sender, Instant)>>,
     slow_connects: Semaphore,
 }
@@ -50,7 +50,7 @@ pub(crate) struct RawAnswer {
     pub(crate) headers: HeaderMap,
     pub(crate) freshness: Freshness,
     pub(crate) body: Bytes,
-    /// The body of a backup instead, which is too large to be kept in memory.
+    /// For a backup, the body as a stream instead of `body`, because it is too large to be kept in memory.
     pub(crate) unread: Option<Incoming>,
 }
 
@@ -145,7 +145,7 @@ impl Endpoint {
             match status {
                 // Behind a load balancer, only a new connection can reach another replica.
                 StatusCode::MISDIRECTED_REQUEST => self.idle.lock().clear(),
-                // A certificate is judged at the handshake, so only a new connection shows a renewed one.
+                // The client certificate is checked in the handshake, so only a new connection can present a renewed one.
                 StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN if dialer.is_encrypted() => {
                     self.idle.lock().clear();
                 }

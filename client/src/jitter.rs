@@ -22,14 +22,14 @@ impl Jitter {
         z ^ (z >> 31)
     }
 
-    /// Evenly from `low..=high`.
+    /// A uniformly distributed duration in `low..=high`.
     pub(crate) fn between(&self, low: Duration, high: Duration) -> Duration {
         let span = high.saturating_sub(low).as_nanos();
         let span = u64::try_from(span).unwrap_or(u64::MAX);
         low + Duration::from_nanos(self.next() % span.saturating_add(1))
     }
 
-    /// A pause that doubles with each failure from `base` up to `cap`, its upper half random.
+    /// A random pause between half of a limit and that limit, which doubles with each failure from `base` up to `cap`.
     pub(crate) fn backoff(&self, failures: u32, base: Duration, cap: Duration) -> Duration {
         let full = base.saturating_mul(1 << failures.min(16)).min(cap);
         self.between(full / 2, full)

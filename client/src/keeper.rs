@@ -26,9 +26,9 @@ mod presence;
 pub struct LeaseKeeper {
     commands: mpsc::UnboundedSender<Command>,
     status_sender: watch::Sender<LeaseStatus>,
-    /// It waits for [`LeaseKeeper::with_presence`].
+    /// The presence task, until [`LeaseKeeper::with_presence`] starts it.
     presence: Option<Presence>,
-    /// They end when the keeper is dropped.
+    /// These tasks are aborted when the keeper is dropped.
     tasks: JoinSet<()>,
 }
 
@@ -45,7 +45,7 @@ pub struct LeaseOptions {
 
 /// The incarnations of the processes that have used one disk, one after the other.
 pub trait Incarnations: Send + Sync + 'static {
-    /// Those of earlier processes, the latest one last.
+    /// The incarnations of earlier processes, the latest one last.
     fn former(&self) -> Vec<u64>;
 
     /// Stores a higher incarnation, under which this process continues. Later processes of the disk must take one above it.

@@ -36,7 +36,7 @@ const MAX_PAUSE: Duration = Duration::from_secs(5);
 const MAX_SPREAD: Duration = Duration::from_millis(50);
 /// Incarnations stay below this, because larger JSON numbers are not exact.
 const INCARNATION_LIMIT: u64 = 1 << 53;
-/// The default of the name service, assumed until it has told the ttl.
+/// The name service's default ttl. It is assumed until the service has reported the actual one.
 const ASSUMED_TTL: Duration = Duration::from_secs(120);
 
 /// What is to be done next.

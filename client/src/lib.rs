@@ -21,7 +21,7 @@
 //!   has reached that replica and must not be repeated.
 //! - A call succeeds, fails (it was surely not executed), or has an unknown outcome (it may have been, at most once).
 //! - A read is not older than any earlier answer, except with [`ReadMode::AnyLocal`].
-//! - If the cluster has another history than before (a restored backup), the client reports it and starts indices anew.
+//! - If the cluster has another history than before (a restored backup), the client reports it and forgets its indices.
 
 mod call;
 mod client;

@@ -12,10 +12,10 @@ pub const DURATION_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 /// Deadlines and limits of a client.
 #[derive(Debug, Clone, SmartDefault)]
 pub struct Options {
-    /// A call with all its attempts.
+    /// The time limit of a call with all its attempts.
     #[default(Duration::from_secs(3))]
     pub call_timeout: Duration,
-    /// One attempt at one replica. For a read it doubles each time that no replica has answered.
+    /// The time limit of one attempt at one replica. For a read it doubles each time that no replica has answered.
     #[default(Duration::from_secs(1))]
     pub attempt_timeout: Duration,
     /// How long an attempt waits for a new connection. One that is made later serves the next attempt.
@@ -34,7 +34,7 @@ pub struct Options {
     /// Largest answer that is read.
     #[default(64 << 20)]
     pub max_answer_bytes: usize,
-    /// The token for calls that change members, leadership, snapshots and alarms. Other calls do not carry it:
+    /// The token for calls that need an administrator, such as backups and changes of members. Other calls do not carry it:
     /// [`Client::set_token`](crate::Client::set_token) is for a token of every call.
     pub admin_token: Option<Secret>,
     /// Seed of all jitter. `None` means a random one.
@@ -50,7 +50,7 @@ pub enum OptionsError {
     /// A replica is not `http://host:port` or `https://host:port`, or does not fit the client's connections.
     #[error("{given:?} is no address of a name replica: {problem}")]
     BadReplica {
-        /// As it was given.
+        /// The address as the caller gave it.
         given: String,
         /// What is wrong with it.
         problem: &'static str,

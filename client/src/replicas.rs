@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use crate::connection::Endpoint;
 
-/// How long a replica comes after the others after its first failure. The time doubles up to [`MAX_ASIDE`].
+/// How long a replica is asked last after its first failure. The time doubles with each failure up to [`MAX_ASIDE`].
 const MIN_ASIDE: Duration = Duration::from_millis(200);
 const MAX_ASIDE: Duration = Duration::from_secs(5);
 /// The maximum number of replicas that a client knows.
@@ -49,7 +49,7 @@ struct Replica {
 }
 
 impl Replicas {
-    /// There must be at least one. `start` chooses which is asked first.
+    /// `authorities` must not be empty. `start` chooses which replica is asked first.
     pub(crate) fn new(authorities: Vec<String>, start: u64) -> Self {
         let preferred = (start % authorities.len() as u64) as usize;
         let mut replicas = Self { preferred, ..Self::default() };
@@ -74,7 +74,7 @@ impl Replicas {
         self.list.iter().map(|replica| replica.endpoint.authority.clone()).collect()
     }
 
-    /// The best one that is not in `tried`. `None` means that all have been tried.
+    /// The best replica that is not in `tried`. `None` means that all have been tried.
     pub(crate) fn next(&self, now: Instant, tried: &[usize]) -> Option<Arc<Endpoint>> {
         let is_preferred = |replica: &Replica| replica.endpoint.number == self.preferred;
         let first = self.list.iter().position(is_preferred).unwrap_or(0);
@@ -90,12 +90,12 @@ impl Replicas {
             .map(|replica| Arc::clone(&replica.endpoint))
     }
 
-    /// Lets the next call begin where this one would have gone on, if it could be repeated.
+    /// Makes the next call begin at the replica that this call would have tried next, if it could be repeated.
     pub(crate) fn prefer_untried(&mut self, now: Instant, tried: &[usize]) {
         self.preferred = self.next(now, tried).map_or(self.preferred, |next| next.number);
     }
 
-    /// It has answered, and is asked first from now on.
+    /// Records that the replica has answered. It is asked first from now on.
     pub(crate) fn succeeded(&mut self, number: usize) {
         if let Some(replica) = self.find(number) {
             (replica.failures, replica.aside_until, replica.removed) = (0, None, false);
@@ -103,7 +103,7 @@ impl Replicas {
         }
     }
 
-    /// It did not answer, or a watch has left it.
+    /// Records that the replica did not answer, or that a watch has given up on it.
     pub(crate) fn failed(&mut self, number: usize, now: Instant) {
         if let Some(replica) = self.find(number) {
             let aside = MIN_ASIDE.saturating_mul(1 << replica.failures.min(16)).min(MAX_ASIDE);
@@ -112,14 +112,15 @@ impl Replicas {
         }
     }
 
-    /// It answers, but has been without a quorum for long. It is still asked first, but then other members are asked too.
+    /// Records that the replica has had no quorum for a long time. It is still asked first, but now counts as gone, so
+    /// that other members may be asked too.
     pub(crate) fn lacks_quorum(&mut self, number: usize) {
         if let Some(replica) = self.find(number) {
             replica.failures = replica.failures.max(FAILURES_OF_ONE_GONE);
         }
     }
 
-    /// It is no longer a member of the cluster, and names `others`.
+    /// Records that the replica is no longer a member, and adds the `others` that it has named instead.
     pub(crate) fn removed(&mut self, number: usize, others: Vec<String>) {
         if let Some(replica) = self.find(number) {
             replica.removed = true;

@@ -1,4 +1,4 @@
-//! The token that every call carries, and who could read it on its way.
+//! The token that every call carries, and the warning when it is sent in plain text.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 

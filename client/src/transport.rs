@@ -59,7 +59,7 @@ impl Dial for TcpDialer {
 pub struct TlsDialer(TlsClient);
 
 impl TlsDialer {
-    /// Shows the certificate of `tls`, and accepts the replicas that it accepts.
+    /// `tls` supplies the client certificate, and decides which replicas are trusted.
     #[must_use]
     pub fn new(tls: TlsClient) -> Self {
         Self(tls)

@@ -48,7 +48,7 @@ pub struct WatchOptions {
     /// How long a replica waits for a change before it answers. At most a minute.
     #[default(Duration::from_secs(30))]
     pub wait: Duration,
-    /// How often routes are read anew, also without a change.
+    /// How often routes are read again, even without a change.
     #[default(Duration::from_secs(30))]
     pub poll: Duration,
     /// How often the replica is probed while it waits.

@@ -74,7 +74,7 @@ pub fn parse_host_port(text: &str) -> Result<String, String> {
     Ok(text.to_owned())
 }
 
-/// A group of options as it is when none of them is given.
+/// A group of options with all their default values.
 ///
 /// # Panics
 /// If one of them has no default.
@@ -83,9 +83,9 @@ pub fn defaults<T: Args>() -> T {
     T::from_arg_matches(&read).expect("each option has a default")
 }
 
-/// `#[arg(long, switch = false)]`.
+/// A boolean option. Declare it as `#[arg(long, switch = false)]`.
 pub trait Switch {
-    /// Taken as `--name` and `--name=false`. Unlike a plain flag it has a value, so that the command
+    /// Accepts `--name` and `--name=false`. Unlike a plain flag it has a value, so that the command
     /// line can also turn off what the file or the environment has turned on.
     fn switch(self, default: bool) -> Self;
 }

@@ -45,7 +45,7 @@ impl Failures {
         }
     }
 
-    /// Whether no replica that answered has the call and admits the caller. Then repeating the call is useless.
+    /// Whether every replica that answered rejects the caller or does not know the call. Then a retry is useless.
     pub(super) fn is_final(&self) -> bool {
         matches!(&self.cause, Cause::Refused { problem, .. } if matches!(problem.status, 401 | 403 | 404))
     }
@@ -84,9 +84,9 @@ fn weight(cause: &Cause) -> u8 {
             None => 2,
             // Another replica may have accepted the token, and explain more.
             Some(_) if problem.status == StatusCode::UNAUTHORIZED => 3,
-            // The token may be this replica's. One that has the call and accepts the token explains more.
+            // The token may be valid only here. A replica that knows the call and accepts the token explains more.
             Some("no-such-path") => 4,
-            // The request is refused for good.
+            // The refusal is final.
             Some("refused" | "cluster-version") => 6,
             Some(_) => 5,
         },

@@ -31,7 +31,7 @@ pub(crate) enum Floor {
     NotIndexed,
     /// The highest index seen when the attempt began.
     Seen,
-    /// The same, or this one if it is higher. The replica is told to wait for it (`min_index`).
+    /// The highest index seen, or this index if it is higher. The replica is told to wait for it (`min_index`).
     Sent(u64),
 }
 
@@ -48,7 +48,7 @@ pub(crate) struct Request {
     pub(crate) floor: Floor,
     /// How long the replica is asked to wait before it answers.
     pub(crate) wait: Duration,
-    /// It names an epoch or index, which is meaningless in another history.
+    /// Whether the request names an epoch or index, which is meaningless in another history.
     pub(crate) history_bound: bool,
     /// A status that counts as an answer although it reports a failure, for example 404 for a missing topic.
     pub(crate) also_an_answer: Option<StatusCode>,

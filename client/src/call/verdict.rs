@@ -84,7 +84,7 @@ pub(super) fn judge(
         // The replica's title says that nothing was done, which makes no sense for a read.
         UNANSWERED.clone_into(&mut problem.title);
     }
-    // No release knows a path with an empty name in it.
+    // A path with an empty segment is unknown to every release, so it does not show that the replica is outdated.
     let is_outdated = problem.reason.as_deref() == Some("no-such-path")
         && !request.path.split('/').skip(1).any(str::is_empty);
     if is_outdated {
@@ -136,7 +136,7 @@ fn problem(raw: &RawAnswer) -> Problem {
         let detail = text.trim().chars().take(MAX_EXCERPT_CHARS).collect();
         Problem { title, detail, ..Problem::default() }
     });
-    // The status line counts, whatever the body says.
+    // The HTTP status takes precedence over the status in the body.
     problem.status = raw.status.as_u16();
     problem
 }

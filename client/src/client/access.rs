@@ -12,7 +12,7 @@ use crate::types::{
     UpgradeFinished, Written,
 };
 
-/// How long a replica may wait for the others' refusals.
+/// How long a replica may wait for the other members' lists of refused calls.
 const MEMBERS_PATIENCE: Duration = Duration::from_secs(2);
 
 impl Client {
@@ -69,7 +69,7 @@ impl Client {
         self.json(&Request { wait: MEMBERS_PATIENCE, ..request }).await
     }
 
-    /// `DELETE /v1/access/refusals`: forgets them, and answers what it has forgotten.
+    /// `DELETE /v1/access/refusals`: clears the list of refused calls, and returns what it held.
     pub async fn forget_refusals(&self) -> CallResult<Refusals> {
         self.json(&Request::admin_change(Method::DELETE, "/v1/access/refusals")).await
     }
@@ -84,7 +84,7 @@ impl Client {
         self.json(&Request::admin_change(Method::DELETE, "/v1/access/broker-key")).await
     }
 
-    /// `POST /v1/cluster/finish-upgrade`: all members use what only the present release knows from now on.
+    /// `POST /v1/cluster/finish-upgrade`: from now on, all members use the features that only the current release has.
     ///
     /// # Errors
     /// A member is older, or does not answer.

@@ -119,7 +119,7 @@ impl Client {
         self.json(&Request { history_bound: epoch.is_some(), ..request }).await
     }
 
-    /// `POST /v1/brokers/…/join`: a broker takes its place in its group. `member` has the id 0 until it has got one.
+    /// `POST /v1/brokers/…/join`: a broker joins its group. `member` has the id 0 until the group has assigned it one.
     ///
     /// # Errors
     /// 409: the id is in use, or no master can be elected yet.
@@ -142,7 +142,7 @@ impl Client {
     /// `PUT /v1/brokers/…/in-sync`: a master asks for another in-sync set.
     ///
     /// # Errors
-    /// 409: it is not the master, an epoch is another one by now, or a new member sends no heartbeats.
+    /// 409: the caller is not the master, an epoch has changed, or a new member sends no heartbeats.
     pub async fn set_in_sync(
         &self,
         master: &BrokerIdentity,
@@ -151,7 +151,7 @@ impl Client {
         self.json(&Request::write(Method::PUT, master.path("/in-sync")).body(set)).await
     }
 
-    /// `POST /v1/brokers/{cluster}/{name}/write-permission`: takes it from all topics of a broker, or gives it back.
+    /// `POST /v1/brokers/{cluster}/{name}/write-permission`: revokes or restores it for all topics of a broker.
     ///
     /// # Errors
     /// 404: no such broker name in that cluster.

@@ -12,7 +12,7 @@ use crate::types::{DrainChanged, DrainList, Events, Explanation, PutDrain};
 /// Which changes [`Client::events`] asks for. A field that is `None` filters nothing.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct EventQuery {
-    /// The first changes after this log index. `None` means the last ones.
+    /// Asks for the earliest changes after this log index. `None` asks for the most recent changes.
     pub after: Option<u64>,
     /// With `after`: how long to wait if there are none yet.
     pub wait: Duration,
@@ -20,9 +20,9 @@ pub struct EventQuery {
     pub limit: Option<u64>,
     /// One of [`EVENT_KINDS`](crate::types::EVENT_KINDS).
     pub kind: Option<String>,
-    /// Those that concern this topic.
+    /// Only changes that concern this topic.
     pub topic: Option<String>,
-    /// Those of this broker name.
+    /// Only changes of the brokers with this name.
     pub broker: Option<String>,
 }
 

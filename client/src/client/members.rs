@@ -10,19 +10,19 @@ use crate::connection::RawAnswer;
 use crate::options::parse_replica;
 use crate::types::{ClusterStatus, headers};
 
-/// How often a client that makes no other calls looks whether the members have changed. Replacing all replicas takes
+/// How often a client that makes no other calls checks whether the members have changed. Replacing all replicas takes
 /// longer, because each must catch up before the next one is replaced.
 const LOOK_INTERVAL: Duration = Duration::from_secs(10);
 
 impl Client {
-    /// Adds replicas that were known in an earlier run ([`Client::replicas`]). The client asks them when those that it was
-    /// given are gone. What cannot be an address is ignored.
+    /// Adds replicas that were known in an earlier run ([`Client::replicas`]). The client asks them when the replicas that
+    /// it was given are gone. Invalid addresses are ignored.
     pub fn add_known_members<I: IntoIterator<Item: AsRef<str>>>(&self, members: I) {
         let members = members.into_iter().filter_map(|member| parse_replica(member.as_ref()).ok());
         members.for_each(|member| self.shared.replicas.lock().add(member, true));
     }
 
-    /// Follows the members, also if only one replica was given. For calls that may run longer than the given replicas.
+    /// Tracks the membership even if only one replica was given. For callers that may outlive the given replicas.
     pub(crate) fn follow_members(&self) {
         self.shared.replicas.lock().follows_members = true;
     }
@@ -37,12 +37,12 @@ impl Client {
         }
     }
 
-    /// Looks from time to time whether the members have changed. Never returns.
+    /// Checks periodically whether the members have changed. Never returns.
     pub(crate) async fn keep_looking_for_members(&self) {
         let request = Request::read("/livez", Floor::NotIndexed);
         loop {
             sleep(LOOK_INTERVAL).await;
-            // Each answer is looked at for a later membership.
+            // `call` checks each answer for a newer membership.
             let _ = self.call(&request).await;
         }
     }

@@ -42,7 +42,7 @@ impl Client {
         self.json(&request.body(&TransferLeader { leader })).await
     }
 
-    /// `POST /v1/cluster/snapshot`: has a snapshot built; answers the index it holds.
+    /// `POST /v1/cluster/snapshot`: builds a snapshot, and returns the snapshot's log index.
     pub async fn snapshot(&self) -> CallResult<Written> {
         self.json(&admin(Method::POST, "/v1/cluster/snapshot")).await
     }
@@ -88,8 +88,8 @@ impl Client {
         self.json(&request.query("force", force).optional("member", member)).await
     }
 
-    /// `GET /readyz`, with `quorum` `GET /readyz?quorum`, of one replica (the preferred one): not
-    /// ready is an answer here.
+    /// `GET /readyz`, or `GET /readyz?quorum` if `quorum` is set. It asks only the preferred replica.
+    /// "Not ready" is returned as an answer, not as an error.
     ///
     /// # Errors
     /// When the replica does not answer.

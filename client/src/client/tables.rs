@@ -21,7 +21,7 @@ pub enum ReadMode {
     Linearizable,
     /// What the replica knows, and not older than earlier answers to this client.
     Local,
-    /// The same, and at least this index, for example that of another client's write.
+    /// Like `Local`, and not older than this index, for example that of another client's write.
     AtLeast(u64),
     /// What the replica knows, even if it is older than earlier answers. For looking at a certain replica, and for outages
     /// in which only replicas that lag are left.

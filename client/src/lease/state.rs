@@ -358,7 +358,7 @@ impl Lease {
     }
 
     fn renewed(&mut self, sent_at: Duration, ttl_ms: u64) {
-        // A later heartbeat may be answered already.
+        // A heartbeat that was sent later may have been answered already.
         let sent_at = self.held_until.map_or(sent_at, |until| sent_at.max(until - self.ttl));
         self.ttl = Duration::from_millis(ttl_ms.max(1));
         self.held_until = Some(sent_at + self.ttl);

@@ -1,4 +1,4 @@
-//! The lease's rules, one a test, with a clock that only the test moves.
+//! The lease's rules, one per test, with a clock that only the test moves.
 
 use super::*;
 
@@ -48,7 +48,7 @@ fn exchange(lease: &mut Lease, now: Duration, reply: Reply) -> (Duration, Outgoi
     (at, sent)
 }
 
-/// The same with a refusal.
+/// Like `exchange`, with a refusal as the reply.
 fn refuse(lease: &mut Lease, now: Duration, refusal: Refusal) -> (Duration, Outgoing) {
     exchange(lease, now, Reply::Refused(refusal))
 }
@@ -83,7 +83,7 @@ fn renews_between_a_quarter_and_a_third_of_the_ttl_after_the_last_renewal_was_se
         assert_eq!(outgoing, Outgoing::Heartbeat(Heartbeat { incarnation: Some(7), epoch: 17 }));
         assert!(at >= sent + TTL / 4 && at <= sent + TTL / 3, "{at:?} after {sent:?}");
         sent = at;
-        // However late the answer: the lease counts from the sending.
+        // The lease counts from when the heartbeat was sent, however late the answer comes.
         lease.replied(sent + ms(900), renewed(17));
         assert_eq!(lease.held_until, Some(sent + TTL));
     }
@@ -218,7 +218,7 @@ fn a_process_that_was_never_registered_rises_above_the_highest_incarnation() {
     assert_eq!(claim(&sent), (7, 2), "nothing is claimed that is not stored");
     assert_eq!(lease.step(at), Step::RaiseIncarnation(2001));
     lease.incarnation_stored(true);
-    // Somebody alive holds it: again later, until nobody does.
+    // A live process holds the identity, so the keeper retries until it is free.
     let (at, sent) = refuse(&mut lease, at, Refusal::NotDone(None));
     assert_eq!(claim(&sent), (2001, 1));
     let (at, sent) = exchange(&mut lease, at, registered(17));
@@ -264,14 +264,14 @@ fn who_was_never_registered_takes_nobody_away_when_it_leaves() {
     unsent.leave();
     assert_eq!(unsent.step(Duration::ZERO), gone, "it has not asked yet");
 
-    // Another process lives under its name.
+    // Its registration is refused, because another live process holds the identity.
     let refused = || Reply::Refused(Refusal::NotDone(None));
     let mut lease = lease();
     let (at, _) = exchange(&mut lease, Duration::ZERO, refused());
     lease.leave();
     assert_eq!(lease.step(at), gone);
 
-    // It leaves while it is asking, and learns what came of that first.
+    // It leaves while its registration is in flight, and waits for the reply first.
     let claim = Claim { incarnation: 7, seq: 2 };
     let unregisters = Step::Send(Outgoing::Unregister { claim, epoch: Some(17) });
     for (reply, next) in [(refused(), gone), (registered(17), unregisters)] {

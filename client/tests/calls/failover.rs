@@ -32,7 +32,7 @@ async fn reads_go_on_whichever_replica_is_dead_or_hung() {
                 let answer = client.route("t", read).await.expect("a replica is well");
                 assert_eq!(answer.value.expect("it exists").queue_datas.len(), 1);
             }
-            // One hedge for each at most: afterwards the good replica is remembered.
+            // Each broken replica costs at most one hedge delay, because the client then remembers the good one.
             let hedge = Options::default().hedge_after;
             let most = hedge * broken.len() as u32 + hedge / 2;
             assert!(started.elapsed() <= most, "{mode:?} {broken:?}: {:?}", started.elapsed());
@@ -48,7 +48,7 @@ async fn without_any_replica_a_call_fails_definitely_at_its_deadline() {
     let error = client.register(&broker(), &registration(1), false).await.unwrap_err();
     assert!(matches!(error, CallError::Failed(Cause::Unreachable(_))), "{error}");
     assert!(started.elapsed() <= Options::default().call_timeout);
-    // Whatever the last pause before the deadline is rounded to.
+    // The failure stays definite, however the timer rounds the last pause before the deadline.
     for micros in 0..300 {
         let hasty = client.with_timeout(Duration::from_micros(20_000 + micros * 7));
         let error = hasty.route("t", ReadMode::Linearizable).await.unwrap_err();

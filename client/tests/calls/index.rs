@@ -1,4 +1,4 @@
-//! The index never goes back, whichever replica answers; another history starts anew.
+//! The index never decreases, whichever replica answers. Only another history resets it.
 
 use std::time::Duration;
 
@@ -38,7 +38,7 @@ async fn a_linearizable_answer_below_the_highest_index_is_refused() {
     let (fake, client) = with_client(cluster_with_route(2));
     fake.put_route("t", &[("b", "h:2")]);
     client.route("t", ReadMode::Linearizable).await.unwrap();
-    // A broken replica that answers without its round.
+    // This broken replica answers without a read-index round.
     fake.freeze(0, Some(1));
     let answer = client.route("t", ReadMode::Linearizable).await.unwrap();
     assert_eq!((answer.freshness.index, answer.freshness.replica.as_str()), (2, "r1:1"));
@@ -77,7 +77,7 @@ async fn another_history_is_reported_and_starts_indices_anew() {
     assert_eq!(history.borrow().generation, 1);
     assert_eq!(history.borrow().cluster.as_deref(), Some("second"));
     assert_eq!(client.highest_index(), index);
-    // What names an index of the old history is refused, not misread.
+    // A request that names an index of the old history is refused, not misinterpreted.
     fake.begin_history("third");
     let error = client.put_kv("n", "k", "v", Some(index)).await.unwrap_err();
     assert_eq!(error.conflict(), Some(Conflict::OtherHistory));

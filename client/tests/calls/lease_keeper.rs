@@ -92,7 +92,7 @@ async fn a_refused_presence_makes_it_register_again_before_the_next_heartbeat_is
     assert!(begun.elapsed() < Duration::from_secs(2), "{:?}", begun.elapsed());
 }
 
-/// A replica without a quorum holds a presence just as well, and could not renew the lease.
+/// Even a replica without a quorum can hold a presence request, but it could not renew the lease.
 #[tokio::test(start_paused = true)]
 async fn the_replica_that_holds_a_presence_is_not_asked_first_because_of_that() {
     let fake = crate::cluster_with_route(2);
@@ -255,7 +255,7 @@ async fn unregisters_when_it_is_stopped_and_gives_up_in_time() {
     assert_eq!(cause, StopCause::Asked { unregistered: false });
     assert!(started.elapsed() <= Duration::from_millis(2100));
 
-    // Stopped while its registration hangs: nothing of it may be left behind.
+    // A keeper that is stopped while its registration hangs must not leave the broker registered.
     let fake = FakeCluster::new(2);
     fake.set_mode(0, Mode::Mute);
     let hanging = keeper(&fake);
@@ -284,7 +284,7 @@ async fn after_an_unanswered_registration_it_unregisters_itself_and_no_other_pro
 async fn a_broker_that_has_moved_replaces_the_registration_of_its_own_disk_alone() {
     for (former, is_replaced) in [
         (vec![7], true),
-        // Two more had the disk since, and did not get as far as to register.
+        // Two later processes have used the disk, but ended before they registered.
         (vec![5, 7, 8, 9], true),
         (vec![], false),
         (vec![5], false),
@@ -305,7 +305,7 @@ async fn a_broker_that_has_moved_replaces_the_registration_of_its_own_disk_alone
     }
 }
 
-/// A disk that remembers under which incarnations its processes went on.
+/// A disk that records each raised incarnation.
 #[derive(Default)]
 struct Disk(Mutex<Vec<u64>>);
 

@@ -73,17 +73,17 @@ async fn what_a_proxy_says_by_itself_may_hide_a_write_that_happened() {
         let error = fake.client(Options::default()).put_kv("n", "k", "v", None).await.unwrap_err();
         assert!(!error.is_definite(), "{status}: {error}");
         assert_eq!(fake.count(&Method::PUT, "/v1/kv"), 1, "{status}: it must not be sent again");
-        // What may be repeated is, and happens once.
+        // An idempotent write is repeated, and takes effect once.
         fake.script(0, [Scripted { executed: true, ..Scripted::status(status) }]);
         let client = fake.client(Options::default());
         let answer = client.register(&broker(), &registration(1), false).await.expect("repeated");
         assert_eq!(fake.state().tables.epochs, [answer.value.epoch], "{status}");
-        // Nor does a later refusal make the first attempt undone.
+        // The outcome stays unknown even if all later attempts are refused.
         fake.script(0, [Scripted { executed: true, ..Scripted::status(status) }]);
         (0..3).for_each(|n| fake.script(n, vec![Scripted::problem(503, ""); 100]));
         let error = client.register(&broker(), &registration(2), false).await.unwrap_err();
         assert!(!error.is_definite(), "{status}: {error}");
-        // A read just goes to the next.
+        // A read goes to the next replica.
         let fake = cluster_with_route(3);
         fake.script(0, [Scripted::status(status)]);
         fake.client(Options::default()).route("t", ReadMode::Local).await.expect("next replica");

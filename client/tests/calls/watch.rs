@@ -1,4 +1,4 @@
-//! Watching routes: one waiting read for all topics, news within milliseconds, never back.
+//! Watching routes: one long poll serves all topics, changes arrive within milliseconds, and older routes never return.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -117,7 +117,7 @@ async fn survives_every_way_in_which_its_replica_can_fail() {
         let failed_at = Instant::now();
         fake.put_route("t", &[("b", "h:2")]);
         until(&watch, is("t", "b")).await;
-        // A dead one is noticed at once, a hung one by its probe.
+        // A dead replica is noticed at once, a hung one by the probe.
         let WatchOptions { probe, .. } = WatchOptions::default();
         let patience = probe + Options::default().attempt_timeout + Duration::from_millis(500);
         assert!(failed_at.elapsed() < patience, "{mode:?}: {:?}", failed_at.elapsed());
@@ -161,7 +161,7 @@ async fn never_goes_back_to_an_older_route() {
 async fn the_backstop_finds_what_waiting_misses() {
     let options = WatchOptions { wait: Duration::from_secs(300), ..WatchOptions::default() };
     let (fake, watch) = watching(1, options).await;
-    // Its waiters are never woken: the change comes to the tables without a word.
+    // The tables are changed directly, so the waiting read is not woken.
     let changed_at = Instant::now();
     fake.state().tables.put_route("t", Some(route(&[("b", "h:2")])));
     until(&watch, is("t", "b")).await;
