@@ -10,13 +10,13 @@ use crate::fields::headers;
 
 /// A field that any request may have: the name of the broker for which it is meant.
 pub const BROKER_NAME: &str = "bname";
-/// A field that our name service adds to 17 and 215: the index of the log entry that has changed the topic.
+/// A field that our name service adds to requests that change (17) or delete (215) a topic: the change's log index.
 pub const CHANGE_INDEX: &str = "signpostIndex";
-/// Another such field: the name cluster to which this log belongs.
+/// A field that accompanies `CHANGE_INDEX`: the name cluster whose log that index belongs to.
 pub const CHANGE_CLUSTER: &str = "signpostCluster";
 
 headers! {
-    /// 12: look messages up by key.
+    /// `QUERY_MESSAGE` (12): look messages up by key.
     QueryMessageHeader {
         topic: String = "topic",
         /// One of their keys, or their unique key.
@@ -31,7 +31,7 @@ headers! {
         unique_key: bool = "_UNIQUE_KEY_QUERY",
     }
 
-    /// The answer to 12.
+    /// The answer to `QUERY_MESSAGE` (12).
     QueryMessageResponseHeader {
         /// When the index was written last, in ms since 1970.
         index_last_update_timestamp_ms: i64 = "indexLastUpdateTimestamp",
@@ -39,7 +39,7 @@ headers! {
         index_last_update_physical_offset: i64 = "indexLastUpdatePhyoffset",
     }
 
-    /// 14: a group's progress in a queue.
+    /// `QUERY_CONSUMER_OFFSET` (14): a group's progress in a queue.
     QueryConsumerOffsetHeader {
         consumer_group: String = "consumerGroup",
         topic: String = "topic",
@@ -48,7 +48,7 @@ headers! {
         set_zero_if_not_found: Option<bool> = "setZeroIfNotFound",
     }
 
-    /// 15: stores a group's progress.
+    /// `UPDATE_CONSUMER_OFFSET` (15): stores a group's progress.
     UpdateConsumerOffsetHeader {
         consumer_group: String = "consumerGroup",
         topic: String = "topic",
@@ -57,7 +57,7 @@ headers! {
         commit_offset: i64 = "commitOffset",
     }
 
-    /// 17: create or change a topic.
+    /// `UPDATE_AND_CREATE_TOPIC` (17): create or change a topic.
     CreateTopicHeader {
         topic: String = "topic",
         read_queue_nums: u32 = "readQueueNums",
@@ -69,13 +69,13 @@ headers! {
         order: bool = "order",
     }
 
-    /// 17 from 5.x: the topic's attributes, in addition to the [`CreateTopicHeader`].
+    /// `UPDATE_AND_CREATE_TOPIC` (17) from 5.x: the topic's attributes, in addition to the [`CreateTopicHeader`].
     TopicAttributesHeader {
         /// Their changes: `+name=value` and `-name`, separated by commas.
         attributes: Option<String> = "attributes",
     }
 
-    /// 29: the offset at a store time.
+    /// `SEARCH_OFFSET_BY_TIMESTAMP` (29): the offset at a store time.
     SearchOffsetHeader {
         topic: String = "topic",
         queue_id: u32 = "queueId",
@@ -85,31 +85,31 @@ headers! {
         boundary: Option<String> = "boundaryType",
     }
 
-    /// 30, 31 and 32: ends of a queue.
+    /// `GET_MAX_OFFSET` (30), `GET_MIN_OFFSET` (31) and `GET_EARLIEST_MSG_STORETIME` (32): the queue that is asked about.
     QueueHeader {
         topic: String = "topic",
         queue_id: u32 = "queueId",
     }
 
-    /// The answer to 14, 29, 30 and 31.
+    /// The answer to the requests that ask for one offset (14, 29, 30 and 31).
     OffsetResponseHeader {
         /// An offset of the queue.
         offset: i64 = "offset",
     }
 
-    /// The answer to 32.
+    /// The answer to `GET_EARLIEST_MSG_STORETIME` (32).
     StoreTimeResponseHeader {
         /// When the queue's oldest message was stored, in ms since 1970.
         timestamp_ms: i64 = "timestamp",
     }
 
-    /// 33: the message at an offset of the commit log.
+    /// `VIEW_MESSAGE_BY_ID` (33): the message at an offset of the commit log.
     ViewMessageHeader {
         /// Where its record begins.
         offset: i64 = "offset",
     }
 
-    /// 35: a client leaves.
+    /// `UNREGISTER_CLIENT` (35): a client leaves.
     UnregisterClientHeader {
         client_id: String = "clientID",
         /// The producer group that it leaves.
@@ -118,7 +118,7 @@ headers! {
         consumer_group: Option<String> = "consumerGroup",
     }
 
-    /// 36: a consumer could not consume a message.
+    /// `CONSUMER_SEND_MSG_BACK` (36): a consumer could not consume a message.
     SendBackHeader {
         /// Where the message lies in the commit log.
         offset: i64 = "offset",
@@ -133,24 +133,24 @@ headers! {
         max_reconsume_times: Option<i32> = "maxReconsumeTimes",
     }
 
-    /// 38, 40, 203 and 208: a consumer group.
+    /// The header of requests that name a consumer group (38, 40, 203 and 208).
     ConsumerGroupHeader {
         consumer_group: String = "consumerGroup",
-        /// 208: only this topic.
+        /// `GET_CONSUME_STATS` (208): only this topic.
         topic: Option<String> = "topic",
     }
 
-    /// 202, 215, 300 and 351: a topic.
+    /// The header of requests that name only a topic (202, 215, 300 and 351).
     TopicHeader {
         topic: String = "topic",
     }
 
-    /// 204: a producer group.
+    /// `GET_PRODUCER_CONNECTION_LIST` (204): a producer group.
     ProducerGroupHeader {
         producer_group: String = "producerGroup",
     }
 
-    /// 222: lets a group continue from another offset.
+    /// `INVOKE_BROKER_TO_RESET_OFFSET` (222): lets a group continue from another offset.
     ResetOffsetHeader {
         group: String = "group",
         topic: String = "topic",
@@ -165,33 +165,33 @@ headers! {
         is_force: bool = "isForce",
     }
 
-    /// 221 and 223: the offsets that the members of a group have in a topic.
+    /// Asks a consumer (221), or its broker (223), for the offsets that the members of a group have in a topic.
     ConsumerStatusHeader {
         topic: String = "topic",
         group: String = "group",
-        /// 223: only this client.
+        /// `INVOKE_BROKER_TO_GET_CONSUMER_STATUS` (223): only this client.
         client_id: Option<String> = "clientAddr",
     }
 
-    /// 307 and 309: one member of a consumer group.
+    /// `GET_CONSUMER_RUNNING_INFO` (307) and `CONSUME_MESSAGE_DIRECTLY` (309): one member of a consumer group.
     ConsumerClientHeader {
         consumer_group: String = "consumerGroup",
         client_id: String = "clientId",
-        /// 309: the offset id of the message that it is to consume.
+        /// `CONSUME_MESSAGE_DIRECTLY` (309): the offset id of the message that it is to consume.
         message_id: Option<String> = "msgId",
     }
 
-    /// 314: copies the offsets of one group to another.
+    /// `CLONE_GROUP_OFFSET` (314): copies the offsets of one group to another.
     CloneOffsetsHeader {
         /// The group whose offsets are copied.
         from_group: String = "srcGroup",
-        /// The group.
+        /// The group that gets the offsets.
         to_group: String = "destGroup",
         /// Only in this topic.
         topic: Option<String> = "topic",
     }
 
-    /// 315: throughput.
+    /// `VIEW_BROKER_STATS_DATA` (315): throughput.
     StatsHeader {
         /// RocketMQ's name of the statistic.
         name: String = "statsName",
@@ -199,19 +199,19 @@ headers! {
         key: String = "statsKey",
     }
 
-    /// 317: progress of all groups.
+    /// `GET_BROKER_CONSUME_STATS` (317): progress of all groups.
     BrokerConsumeStatsHeader {
         /// Only in ordered topics.
         is_order: bool = "isOrder",
     }
 
-    /// 352: a consumer group's settings.
+    /// `GET_SUBSCRIPTIONGROUP_CONFIG` (352): a consumer group's settings.
     GetGroupHeader {
         /// The group.
         group: String = "group",
     }
 
-    /// 207: delete a consumer group's settings.
+    /// `DELETE_SUBSCRIPTIONGROUP` (207): delete a consumer group's settings.
     DeleteGroupHeader {
         group_name: String = "groupName",
         /// Whether to delete the group's offsets too.

@@ -49,7 +49,7 @@ pub mod request {
         VIEW_MESSAGE_BY_ID = 33;
         /// A client names its groups and subscriptions, every 30 s.
         HEART_BEAT = 34;
-        /// A client takes a group back.
+        /// A client leaves a producer or consumer group.
         UNREGISTER_CLIENT = 35;
         /// A consumer gives a message back to be retried later.
         CONSUMER_SEND_MSG_BACK = 36;
@@ -63,7 +63,7 @@ pub mod request {
         NOTIFY_CONSUMER_IDS_CHANGED = 40;
         /// Lock queues for an ordered consumer.
         LOCK_BATCH_MQ = 41;
-        /// Give such locks back.
+        /// Release the queue locks of an ordered consumer.
         UNLOCK_BATCH_MQ = 42;
         /// A slave asks its master for the offsets of all groups.
         GET_ALL_CONSUMER_OFFSET = 43;
@@ -79,7 +79,7 @@ pub mod request {
         DELETE_KV_CONFIG = 102;
         /// A broker registers itself and its topics.
         REGISTER_BROKER = 103;
-        /// A broker takes itself out.
+        /// A broker unregisters itself.
         UNREGISTER_BROKER = 104;
         /// The route of a topic.
         GET_ROUTEINFO_BY_TOPIC = 105;
@@ -111,13 +111,13 @@ pub mod request {
         REGISTER_TOPIC_IN_NAMESRV = 217;
         /// A namespace of the KV configuration.
         GET_KVLIST_BY_NAMESPACE = 219;
-        /// A 4.9 broker tells a consumer to go on from other offsets.
+        /// A 4.9 broker tells a consumer to reset its offsets.
         RESET_CONSUMER_CLIENT_OFFSET = 220;
-        /// Broker to consumer: what you have got of a topic so far.
+        /// Broker to consumer: report your offsets in a topic.
         GET_CONSUMER_STATUS_FROM_CLIENT = 221;
-        /// Let a group go on from another place.
+        /// Reset a group's offsets.
         INVOKE_BROKER_TO_RESET_OFFSET = 222;
-        /// What the members of a group have got so far.
+        /// The offsets that the members of a group report.
         INVOKE_BROKER_TO_GET_CONSUMER_STATUS = 223;
         /// Topics of one cluster.
         GET_TOPICS_BY_CLUSTER = 224;
@@ -129,7 +129,7 @@ pub mod request {
         GET_SYSTEM_TOPIC_LIST_FROM_NS = 304;
         /// Remove what is left of old messages in the queues.
         CLEAN_EXPIRED_CONSUMEQUEUE = 306;
-        /// What a consumer says of itself; the broker passes it on.
+        /// A consumer's report of its own state; the broker forwards the request.
         GET_CONSUMER_RUNNING_INFO = 307;
         /// Let a consumer consume one message now; the broker passes it on.
         CONSUME_MESSAGE_DIRECTLY = 309;
@@ -141,9 +141,9 @@ pub mod request {
         GET_HAS_UNIT_SUB_TOPIC_LIST = 312;
         /// Topics with unit subscriptions that are not unit topics themselves.
         GET_HAS_UNIT_SUB_UNUNIT_TOPIC_LIST = 313;
-        /// Let a group begin where another one is.
+        /// Copy the offsets of one group to another.
         CLONE_GROUP_OFFSET = 314;
-        /// How much has passed, by topic or group.
+        /// Throughput statistics, by topic or group.
         VIEW_BROKER_STATS_DATA = 315;
         /// Remove what is left of deleted topics.
         CLEAN_UNUSED_TOPIC = 316;
@@ -155,9 +155,9 @@ pub mod request {
         GET_NAMESRV_CONFIG = 319;
         /// Send several messages to one queue in one request.
         SEND_BATCH_MESSAGE = 320;
-        /// Whether a broker's data version has moved on.
+        /// Whether a broker's data version has changed.
         QUERY_DATA_VERSION = 322;
-        /// Look at a half message again.
+        /// Resume the transaction checks of a half message.
         RESUME_CHECK_HALF_MESSAGE = 323;
         /// Answer of the request-reply pattern, long field names.
         SEND_REPLY_MESSAGE = 324;
@@ -175,9 +175,9 @@ pub mod request {
         GET_SUBSCRIPTIONGROUP_CONFIG = 352;
         /// Pull messages of one queue: `DefaultLitePullConsumer` of 5.x.
         LITE_PULL_MESSAGE = 361;
-        /// Take a timer message back (5.x).
+        /// Cancel a timer message (5.x).
         RECALL_MESSAGE = 370;
-        /// Which queues a consumer is to read, as the broker shares them out (5.x).
+        /// The queues that the broker assigns to a consumer (5.x).
         QUERY_ASSIGNMENT = 400;
         /// Whether a group pulls or pops (5.x).
         SET_MESSAGE_REQUEST_MODE = 401;
@@ -187,13 +187,13 @@ pub mod request {
         UPDATE_AND_CREATE_STATIC_TOPIC = 513;
         /// Brokers that share a name (5.x).
         GET_BROKER_MEMBER_GROUP = 901;
-        /// A broker says that it lives (5.x).
+        /// A broker's heartbeat (5.x).
         BROKER_HEARTBEAT = 904;
         /// Name server to broker: the least broker id of your group has changed (5.x).
         NOTIFY_MIN_BROKER_ID_CHANGE = 905;
-        /// How far a broker's slaves are, or how it copies its master (5.x).
+        /// The replication state of a master or a slave (5.x).
         GET_BROKER_HA_STATUS = 907;
-        /// Master to controller: these brokers are in sync now (5.x, as the next twelve).
+        /// Master to controller: these brokers are in sync now. Codes 1001 to 1013 exist since 5.x.
         CONTROLLER_ALTER_SYNC_STATE_SET = 1001;
         /// Elect a master.
         CONTROLLER_ELECT_MASTER = 1002;
@@ -221,15 +221,15 @@ pub mod request {
         CONTROLLER_APPLY_BROKER_ID = 1013;
         /// The first of the calls about users and what they may do (5.x).
         AUTH_CREATE_USER = 3001;
-        /// The last of them.
+        /// The last of the calls about users and what they may do (5.x).
         AUTH_LIST_ACL = 3010;
-        /// Take messages of a topic for a while (5.x).
+        /// Receive messages, which stay invisible to other consumers for a while (5.x).
         POP_MESSAGE = 200_050;
         /// A popped message has been consumed.
         ACK_MESSAGE = 200_051;
         /// Look at messages without taking them.
         PEEK_MESSAGE = 200_052;
-        /// Keep a popped message for longer.
+        /// Change how long a popped message stays invisible.
         CHANGE_MESSAGE_INVISIBLETIME = 200_053;
         /// Wait until there is something to pop.
         NOTIFICATION = 200_054;
@@ -254,7 +254,7 @@ pub mod response {
     pub const FLUSH_DISK_TIMEOUT: i32 = 10;
     /// Stored, but there is no slave in reach. Clients count it as sent.
     pub const SLAVE_NOT_AVAILABLE: i32 = 11;
-    /// Stored, but no slave has it in time. Clients count it as sent.
+    /// Stored, but no slave acknowledged it in time. Clients count it as sent.
     pub const FLUSH_SLAVE_TIMEOUT: i32 = 12;
     /// The message itself is refused (too large, properties too long).
     pub const MESSAGE_ILLEGAL: i32 = 13;
@@ -268,7 +268,7 @@ pub mod response {
     pub const TOPIC_NOT_EXIST: i32 = 17;
     /// No message at that offset yet.
     pub const PULL_NOT_FOUND: i32 = 19;
-    /// Messages, but none that matches; pull on from the given offset.
+    /// There are messages, but none matches the filter; pull again from the given offset.
     pub const PULL_RETRY_IMMEDIATELY: i32 = 20;
     /// The offset is outside the queue; the right one is given.
     pub const PULL_OFFSET_MOVED: i32 = 21;

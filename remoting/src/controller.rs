@@ -12,7 +12,7 @@ pub use crate::fields::HeaderError;
 use crate::fields::headers;
 
 headers! {
-    /// 1001: a master asks for another in-sync set, which is in the body.
+    /// `CONTROLLER_ALTER_SYNC_STATE_SET` (1001): a master asks for another in-sync set, which is in the body.
     AlterInSyncSetHeader {
         /// The group.
         broker_name: String = "brokerName",
@@ -22,7 +22,7 @@ headers! {
         master_epoch: i32 = "masterEpoch",
     }
 
-    /// 1002: a broker asks for a master, or an operator names one.
+    /// `CONTROLLER_ELECT_MASTER` (1002): a broker asks for a master, or an operator names one.
     ElectMasterHeader {
         /// The group's cluster.
         cluster_name: String = "clusterName",
@@ -34,7 +34,7 @@ headers! {
         is_designated: bool = "designateElect",
     }
 
-    /// 1003: a broker has started.
+    /// `CONTROLLER_REGISTER_BROKER` (1003): a broker has started.
     RegisterToControllerHeader {
         /// The group's cluster.
         cluster_name: String = "clusterName",
@@ -44,17 +44,17 @@ headers! {
         broker_address: String = "brokerAddress",
     }
 
-    /// The master of a group, in the answers to 1002, 1003 and 1004, and in 1008.
+    /// The master of a group, in a controller's answers (1002, 1003, 1004) and in `NOTIFY_BROKER_ROLE_CHANGED` (1008).
     MasterHeader {
         id: Option<u64> = "masterBrokerId",
         address: Option<String> = "masterAddress",
         /// Brokers ignore a master whose epoch is not above the last one that they know.
         master_epoch: Option<i32> = "masterEpoch",
-        /// The same for the in-sync set.
+        /// Brokers ignore an in-sync set whose epoch is not above the last one that they know.
         in_sync_epoch: Option<i32> = "syncStateSetEpoch",
     }
 
-    /// The answer to 1005.
+    /// The answer to `CONTROLLER_GET_METADATA_INFO` (1005).
     ControllerInfoHeader {
         /// The name of the controllers' cluster.
         group: String = "group",
@@ -68,17 +68,17 @@ headers! {
         peers: String = "peers",
     }
 
-    /// 1011: forget a group, or some of its brokers.
+    /// `CLEAN_BROKER_DATA` (1011): forget a group, or some of its brokers.
     CleanBrokersHeader {
         /// The group.
         broker_name: String = "brokerName",
         /// Ids, separated by `;`. `None` means the whole group.
         broker_ids: Option<String> = "brokerControllerIdsToClean",
-        /// Also if they are alive.
+        /// Whether to forget the brokers even if they are alive.
         even_if_alive: bool = "isCleanLivingBroker",
     }
 
-    /// 1013: a broker that starts for the first time claims an id.
+    /// `CONTROLLER_APPLY_BROKER_ID` (1013): a broker that starts for the first time claims an id.
     ApplyBrokerIdHeader {
         /// The group's cluster.
         cluster_name: String = "clusterName",
@@ -90,7 +90,8 @@ headers! {
     }
 }
 
-/// The brokers that hold all acknowledged messages: the body of 1001 and 1008, and of the answers to 1001, 1003 and 1004.
+/// The brokers that hold all acknowledged messages. It is the body of `CONTROLLER_ALTER_SYNC_STATE_SET` (1001) and
+/// `NOTIFY_BROKER_ROLE_CHANGED` (1008), and of a controller's answers to 1001, 1003 and 1004.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InSyncSet {
     /// Their ids.
@@ -101,7 +102,8 @@ pub struct InSyncSet {
     pub epoch: i32,
 }
 
-/// The body of the answer to 1002. Write it with quoted keys: `mqadmin` 5.5.0 cannot read the bare ones of a stock controller.
+/// The body of the answer to `CONTROLLER_ELECT_MASTER` (1002). Write it with quoted keys: `mqadmin` 5.5.0 cannot read the
+/// unquoted keys of a stock controller.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ElectionBody {
@@ -112,7 +114,7 @@ pub struct ElectionBody {
     pub sync_state_set: BTreeSet<u64>,
 }
 
-/// The body of the answer to 1006.
+/// The body of the answer to `CONTROLLER_GET_SYNC_STATE_DATA` (1006).
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct GroupReports {
@@ -120,7 +122,7 @@ pub struct GroupReports {
     pub replicas_info_table: BTreeMap<String, GroupReport>,
 }
 
-/// One group in the answer to 1006.
+/// One group in the answer to `CONTROLLER_GET_SYNC_STATE_DATA` (1006).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct GroupReport {
@@ -140,7 +142,7 @@ pub struct GroupReport {
     pub sync_state_set_epoch: i32,
 }
 
-/// One broker in the answer to 1006.
+/// One broker in the answer to `CONTROLLER_GET_SYNC_STATE_DATA` (1006).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct MemberReport {

@@ -43,7 +43,7 @@ impl ExtFields {
         Self { text: String::new(), entries: Vec::new() }
     }
 
-    /// Removes all fields, and keeps their memory unless it is much.
+    /// Removes all fields, and keeps their memory unless it is large.
     pub(crate) fn clear(&mut self) {
         if self.text.capacity() > KEPT_BYTES || self.entries.capacity() > KEPT_FIELDS {
             *self = Self::new();
@@ -136,7 +136,7 @@ impl ExtFields {
     }
 
     fn find(&self, key: &str) -> Result<usize, usize> {
-        // Stock Java writes fields in alphabetical order, so most are appended.
+        // Fields that are inserted in sorted order are appended without a search.
         match self.entries.last() {
             Some(last) if self.slice(last.key) < key => Err(self.entries.len()),
             _ => self.entries.binary_search_by(|entry| self.slice(entry.key).cmp(key)),

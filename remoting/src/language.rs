@@ -42,7 +42,7 @@ pub enum Language {
 }
 
 impl Language {
-    /// The language of this number, [`Language::Unknown`] past the table.
+    /// The language of this number, [`Language::Unknown`] if there is none.
     pub fn from_code(code: u8) -> Self {
         Self::from_repr(code.into()).unwrap_or(Self::Unknown)
     }

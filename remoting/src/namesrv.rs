@@ -9,7 +9,7 @@ pub use crate::fields::HeaderError;
 use crate::fields::headers;
 
 headers! {
-    /// 100: set a value of the KV configuration.
+    /// `PUT_KV_CONFIG` (100): set a value of the KV configuration.
     PutKvConfigHeader {
         namespace: String = "namespace",
         key: String = "key",
@@ -17,18 +17,18 @@ headers! {
         value: Option<String> = "value",
     }
 
-    /// The answer to 101.
+    /// The answer to `GET_KV_CONFIG` (101).
     GetKvConfigResponseHeader {
         value: Option<String> = "value",
     }
 
-    /// 102: delete a value.
+    /// `DELETE_KV_CONFIG` (102): delete a value.
     DeleteKvConfigHeader {
         namespace: String = "namespace",
         key: String = "key",
     }
 
-    /// 103: a broker registers. Its body: [`RegisterBody`](crate::body::RegisterBody).
+    /// `REGISTER_BROKER` (103): a broker registers. Its body: [`RegisterBody`](crate::body::RegisterBody).
     RegisterBrokerHeader {
         /// The name that it shares with its master or slaves.
         broker_name: String = "brokerName",
@@ -48,19 +48,19 @@ headers! {
         heartbeat_timeout_ms: Option<i64> = "heartbeatTimeoutMillis",
         /// 5.x: whether the slave with the smallest id may act as master.
         enable_acting_master: Option<bool> = "enableActingMaster",
-        /// 5.x: the zone that it stands in, set by a hook.
+        /// 5.x: the broker's zone, set by an RPC hook.
         zone_name: Option<String> = "__ZONE_NAME",
     }
 
-    /// The answer to 103. It is empty for masters, and for slaves whose master is not registered.
+    /// The answer to `REGISTER_BROKER` (103). It is empty for masters, and for slaves whose master is not registered.
     RegisterBrokerResponseHeader {
         /// The master's `host:port` for replication.
         ha_server_addr: Option<String> = "haServerAddr",
         master_addr: Option<String> = "masterAddr",
     }
 
-    /// 104, by which a broker unregisters, and 322, which asks whether its data version has changed. The
-    /// body of 322 is a [`DataVersion`](crate::body::DataVersion).
+    /// `UNREGISTER_BROKER` (104), and `QUERY_DATA_VERSION` (322), which asks whether a broker's data version has changed.
+    /// The body of `QUERY_DATA_VERSION` is a [`DataVersion`](crate::body::DataVersion).
     BrokerIdentityHeader {
         broker_name: String = "brokerName",
         broker_addr: String = "brokerAddr",
@@ -68,49 +68,49 @@ headers! {
         broker_id: u64 = "brokerId",
     }
 
-    /// 205 and 327, which take write permission from a broker's topics, and give it back.
+    /// The header of the requests that revoke (205) and restore (327) the write permission of a broker's topics.
     WritePermHeader {
         broker_name: String = "brokerName",
     }
 
-    /// The answer to 205.
+    /// The answer to `WIPE_WRITE_PERM_OF_BROKER` (205).
     WipeWritePermResponseHeader {
         /// Topics whose permission changed.
         wipe_topic_count: i32 = "wipeTopicCount" or_default,
     }
 
-    /// The answer to 327.
+    /// The answer to `ADD_WRITE_PERM_OF_BROKER` (327).
     AddWritePermResponseHeader {
         /// Topics whose permission changed.
         add_topic_count: i32 = "addTopicCount" or_default,
     }
 
-    /// 216: delete a topic.
+    /// `DELETE_TOPIC_IN_NAMESRV` (216): delete a topic.
     DeleteTopicHeader {
         topic: String = "topic",
         /// Deletes it only from the brokers of this cluster. An empty name stands for all clusters.
         cluster_name: Option<String> = "clusterName",
     }
 
-    /// 217: create a topic on registered brokers. The body has its queues in a
+    /// `REGISTER_TOPIC_IN_NAMESRV` (217): create a topic on registered brokers. The body has its queues in a
     /// [`TopicRouteData`](crate::body::TopicRouteData).
     RegisterTopicHeader {
         topic: String = "topic",
     }
 
-    /// The answer to 322.
+    /// The answer to `QUERY_DATA_VERSION` (322).
     QueryDataVersionResponseHeader {
         /// Whether the name server has another version, or none.
         changed: bool = "changed",
     }
 
-    /// 904: a broker's heartbeat.
+    /// `BROKER_HEARTBEAT` (904): a broker's heartbeat.
     BrokerHeartbeatHeader {
         cluster_name: String = "clusterName",
         broker_addr: String = "brokerAddr",
         broker_name: String = "brokerName",
         broker_id: Option<u64> = "brokerId",
-        /// The controller's epoch.
+        /// The last master epoch in its log.
         epoch: Option<i32> = "epoch",
         /// The end of its log.
         max_offset: Option<i64> = "maxOffset",
@@ -122,7 +122,7 @@ headers! {
         election_priority: Option<i32> = "electionPriority",
     }
 
-    /// 905, which is sent to brokers: the smallest id of their group has changed.
+    /// `NOTIFY_MIN_BROKER_ID_CHANGE` (905), which is sent to brokers: the smallest id of their group has changed.
     NotifyMinBrokerIdChangeHeader {
         /// The smallest id now.
         min_broker_id: Option<u64> = "minBrokerId",

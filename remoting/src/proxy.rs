@@ -57,7 +57,7 @@ pub enum ProxyError {
 /// Reads the PROXY header in the first bytes of a connection.
 ///
 /// # Errors
-/// They begin like a PROXY header, and are none.
+/// The bytes begin like a PROXY header, but are not a valid one.
 pub fn read(bytes: &[u8]) -> Result<Start, ProxyError> {
     if bytes.starts_with(V1_START) {
         return read_text(bytes);
@@ -157,7 +157,7 @@ mod tests {
             let expected = Ok(Start::Header(Header { source, bytes: bytes.len() }));
             assert_eq!(read(&bytes), expected);
             assert_eq!(read(&[&bytes[..], &[0, 0, 0, 9]].concat()), expected, "a frame follows");
-            // However it is cut, it is waited for. Only the rest of a binary header need not be there.
+            // Every prefix is `Unclear`, except that a binary header can be read without its unused tail.
             for cut in (0..bytes.len()).map(|end| &bytes[..end]) {
                 let is_enough = cut.starts_with(V2_START) && read(cut) == expected;
                 assert!(is_enough || read(cut) == Ok(Start::Unclear), "{cut:?}");

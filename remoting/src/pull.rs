@@ -1,7 +1,7 @@
 //! Headers of a pull (11) and of its response (RocketMQ `PullMessageRequestHeader`,
 //! `PullMessageResponseHeader`, `PullSysFlag`).
 //!
-//! The response has code 0, 19, 20, 21 ([`crate::response`]), or an error. With 0 its body contains stored
+//! The response has a code of `PULLED` ([`crate::response`]), or an error. With `SUCCESS` its body contains stored
 //! messages, one after the other ([`StoredMessage::decode_all`](crate::message::StoredMessage::decode_all)).
 
 use crate::fields::{HeaderError, headers};
@@ -38,13 +38,13 @@ headers! {
         sub_version: i64 = "subVersion",
         /// How the subscription is written. Missing or empty: [`TAG`](crate::body::heartbeat::TAG).
         expression_type: Option<String> = "expressionType",
-        /// 5.x: most bytes that are wanted.
+        /// 5.x: the maximum number of bytes that are wanted.
         max_msg_bytes: Option<i32> = "maxMsgBytes",
         /// From 4.9.5 on: name of the broker that is meant.
         broker_name: Option<String> = "bname",
     }
 
-    /// The header of a pull's response. Java clients need all four fields with codes 0, 19, 20 and 21.
+    /// The header of a pull's response. Java clients need all four fields with each code of `response::PULLED`.
     #[derive(Copy)]
     PullResponse {
         /// Broker id to pull from next; 0 is the master.

@@ -1,7 +1,7 @@
 //! Walks through JSON that has been checked already, without copying it.
 //!
-//! serde refuses an object that names a field twice, and reads a text only from a text. Stock
-//! programs read with fastjson, which does neither, so headers and bodies are read with these functions.
+//! serde refuses an object that names a field twice, and a number where a string is expected. Stock
+//! programs read with fastjson, which accepts both, so headers and bodies are read with these functions.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -21,8 +21,8 @@ pub(crate) fn text_of(value: &RawValue) -> serde_json::Result<Option<Cow<'_, str
     }
 }
 
-/// The JSON of a value that must not be a string. serde's error would quote a whole string, with up to six bytes for
-/// each, so it gets a short one instead.
+/// The JSON of a value that must not be a string. A string is replaced by a short one, because serde's error would
+/// quote all of it, and escaping can make it six times as long.
 pub(crate) fn without_text(value: &RawValue) -> &str {
     if value.get().starts_with('"') { r#""...""# } else { value.get() }
 }
@@ -50,7 +50,7 @@ pub(crate) fn for_each_member<'a, K: Deserialize<'a>>(
     serde_json::Deserializer::from_str(without_text(object)).deserialize_any(members)
 }
 
-/// Calls `each` with the name and the value of every field of an object, but for those that are null.
+/// Calls `each` with the name and the value of every field of an object, except for fields that are null.
 ///
 /// # Errors
 /// The value is not an object, or `each` has failed.

@@ -83,7 +83,7 @@ fn number_or_zero(ext: &ExtFields, name: &'static str) -> Result<i32, HeaderErro
 }
 
 headers! {
-    /// The header of a send's response. Clients need queue id and offset with codes 0, 10, 11 and 12.
+    /// The header of a send's response. Clients need queue id and offset with each code that means "stored" (0, 10 to 12).
     SendResponse {
         /// Offset message ids, with commas between those of a batch; see [`crate::message::id`].
         message_id: String = "msgId" or_default,

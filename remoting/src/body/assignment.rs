@@ -1,4 +1,4 @@
-//! Which queues a consumer is to read, for those that leave it to the broker (400).
+//! Queue assignment for consumers that let the broker choose their queues: `QUERY_ASSIGNMENT` (400).
 //! Source: RocketMQ `QueryAssignmentRequestBody`, `QueryAssignmentResponseBody`.
 
 use serde_json::json;
@@ -7,7 +7,7 @@ use super::declare::{bodies, from_json};
 use super::{QueueRef, json};
 
 bodies! {
-    /// The body of 400.
+    /// The body of `QUERY_ASSIGNMENT` (400).
     #[derive(Default)]
     pub AssignmentQuery {
         /// The member that asks.
@@ -23,7 +23,7 @@ bodies! {
 
 from_json!(AssignmentQuery);
 
-/// The answer to 400: these queues, all of which the consumer is to pull.
+/// The answer to `QUERY_ASSIGNMENT` (400): these queues, all of which the consumer is to pull.
 pub fn pulled(queues: &[QueueRef]) -> Vec<u8> {
     let all: Vec<_> =
         queues.iter().map(|queue| json!({"messageQueue": queue, "mode": "PULL"})).collect();

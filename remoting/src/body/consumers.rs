@@ -16,7 +16,7 @@ const QUEUES_MAX: usize = 16_384;
 const MEMBERS_MAX: usize = 65_536;
 
 bodies! {
-    /// The answer to 38: the members of a group.
+    /// The answer to `GET_CONSUMER_LIST_BY_GROUP` (38): the members of a group.
     #[derive(Default)]
     pub ConsumerIds {
         /// Their client ids.
@@ -31,7 +31,7 @@ bodies! {
         topic: String = "topic";
     }
 
-    /// The body of 41 and 42: queues that a client wants to lock or to unlock.
+    /// The body of `LOCK_BATCH_MQ` (41) and `UNLOCK_BATCH_MQ` (42): queues that a client wants to lock or to unlock.
     #[derive(Default)]
     pub LockBatch {
         client_id: String = "clientId";
@@ -44,7 +44,7 @@ from_json!(ConsumerIds, LockBatch);
 to_json!(ConsumerConnections, ConsumerIds, GroupList, LockBatch, LockedQueues);
 to_json!(AllProducers, ProducerConnections);
 
-/// The answer to 300: the groups that consume a topic.
+/// The answer to `QUERY_TOPIC_CONSUME_BY_WHO` (300): the groups that consume a topic.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct GroupList {
@@ -68,8 +68,8 @@ pub struct ClientConnection {
     pub version: i32,
 }
 
-/// The answer to 203: a consumer group's connections and subscriptions. A reader that needs only the topics takes
-/// `IgnoredAny` for `S`.
+/// The answer to `GET_CONSUMER_CONNECTION_LIST` (203): a consumer group's connections and subscriptions. A reader that
+/// needs only the topics takes `IgnoredAny` for `S`.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ConsumerConnections<S = Subscription> {
@@ -89,7 +89,7 @@ pub struct ConsumerConnections<S = Subscription> {
     pub subscription_table: BTreeMap<String, S>,
 }
 
-/// The answer to 204: a producer group's connections.
+/// The answer to `GET_PRODUCER_CONNECTION_LIST` (204): a producer group's connections.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ProducerConnections {
@@ -97,7 +97,7 @@ pub struct ProducerConnections {
     pub connection_set: Vec<ClientConnection>,
 }
 
-/// A producer in the answer to 328.
+/// A producer in the answer to `GET_ALL_PRODUCER_INFO` (328).
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ProducerInfo {
@@ -114,17 +114,17 @@ pub struct ProducerInfo {
     pub version: i32,
 }
 
-/// The answer to 328: the producers of a broker.
+/// The answer to `GET_ALL_PRODUCER_INFO` (328): the producers of a broker.
 #[derive(Debug, Serialize)]
 pub struct AllProducers {
     /// By group.
     pub data: BTreeMap<String, Vec<ProducerInfo>>,
 }
 
-/// The answer to 41: the queues that the client has locked.
+/// The answer to `LOCK_BATCH_MQ` (41): the queues that the client has locked.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct LockedQueues {
-    /// Those of the request that nobody else has locked.
+    /// The requested queues that nobody else has locked.
     #[serde(default, rename = "lockOKMQSet")]
     pub locked: Vec<QueueRef>,
 }

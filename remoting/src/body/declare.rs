@@ -2,8 +2,8 @@
 
 /// Declares structs that serde writes, and that are read as fastjson reads them.
 ///
-/// Each field has its name in the JSON, after `|` another name that is read too, and after a comma the
-/// function that reads it, which only [`Scalar`](super::json::Scalar)s do not need. Fields that are
+/// Each field lists its JSON name, optionally `|` and an alias, and then a comma and the function that
+/// reads it. A [`Scalar`](super::json::Scalar) needs no such function. Fields that are
 /// missing or null have the value that `Default` gives them.
 macro_rules! bodies {
     ($(

@@ -62,7 +62,7 @@ impl<'de> Deserialize<'de> for SubscriptionGroup {
     }
 }
 
-/// The answer to 201. `T` is the map from the names of groups to their settings.
+/// The answer to `GET_ALL_SUBSCRIPTIONGROUP_CONFIG` (201). `T` is the map from the names of groups to their settings.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct AllGroups<T> {
@@ -73,7 +73,7 @@ pub struct AllGroups<T> {
     pub subscription_group_table: T,
 }
 
-/// Writes the answer to 201.
+/// Writes the answer to `GET_ALL_SUBSCRIPTIONGROUP_CONFIG` (201).
 pub fn all_groups(groups: &BTreeMap<String, SubscriptionGroup>, version: DataVersion) -> Vec<u8> {
     json::standard(&AllGroups { data_version: version, subscription_group_table: groups })
 }

@@ -1,4 +1,4 @@
-//! What clients say of themselves: [`Heartbeat`] (34) and [`FilterCheck`] (46).
+//! What clients report about themselves: [`Heartbeat`] (34) and [`FilterCheck`] (46).
 //! Source: RocketMQ `HeartbeatData`, `ConsumerData`, `SubscriptionData`, `CheckClientRequestBody`.
 
 use serde_json::value::RawValue;
@@ -68,7 +68,7 @@ bodies! {
         topic: String = "topic";
     }
 
-    /// The body of 46, which asks whether a group may subscribe like this.
+    /// The body of `CHECK_CLIENT_CONFIG` (46), which asks whether the broker accepts a subscription.
     #[derive(Default)]
     pub FilterCheck {
         /// The subscription, if the body names one.

@@ -5,17 +5,17 @@ use super::json::{exactly, list, object, table};
 use super::{ADDRESSES_MAX, BROKERS_MAX, BrokerData, TOPICS_MAX, Table};
 
 bodies! {
-    /// RocketMQ's `TopicList` (206, 224, 304, 311 to 313).
+    /// RocketMQ's `TopicList`: the answer to requests that list topics (206, 224, 304, 311 to 313).
     #[derive(Default)]
     pub TopicList {
-        /// 304 only: the address of any broker. It is left out if there is no broker.
+        /// `GET_SYSTEM_TOPIC_LIST_FROM_NS` (304) only: the address of any broker. It is left out if there is no broker.
         #[serde(skip_serializing_if = "Option::is_none")]
         broker_addr: Option<String> = "brokerAddr";
-        /// The topics, or for 304 the names of clusters and brokers.
+        /// The topics, or for `GET_SYSTEM_TOPIC_LIST_FROM_NS` the names of clusters and brokers.
         topic_list: Vec<Box<str>> = "topicList", list(TOPICS_MAX, exactly);
     }
 
-    /// RocketMQ's `KVTable`: one namespace of the KV configuration (219, and in the answer to 103).
+    /// RocketMQ's `KVTable`: one KV namespace. It answers `GET_KVLIST_BY_NAMESPACE` (219) and `REGISTER_BROKER` (103).
     #[derive(Default)]
     pub KvTable {
         /// The values by key.
@@ -43,7 +43,7 @@ bodies! {
         cluster: String = "cluster";
     }
 
-    /// RocketMQ's `GetBrokerMemberGroupResponseBody`: the answer to 901.
+    /// RocketMQ's `GetBrokerMemberGroupResponseBody`: the answer to `GET_BROKER_MEMBER_GROUP` (901).
     #[derive(Default)]
     pub MemberGroupAnswer {
         group: BrokerMemberGroup = "brokerMemberGroup", object;

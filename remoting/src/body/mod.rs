@@ -9,10 +9,10 @@
 //! | [`heartbeat`] | [`Heartbeat`]: a client's groups and [`Subscription`]s (34); what a filter check asks (46) |
 //! | [`consumers`] | members of groups (38, 203, 204, 328), groups of a topic (300), locks of queues (41, 42) |
 //! | [`assignment`] | which queues a consumer is to read (400) |
-//! | [`stats`] | queues' offsets (202, 222, 223) and groups' progress (208, 317), keyed by objects; how much has passed (315) |
+//! | [`stats`] | queues' offsets (202, 222, 223) and groups' progress (208, 317), keyed by objects; throughput (315) |
 //! | [`group`] | [`SubscriptionGroup`]: settings of a consumer group (200, 201, 352) |
 //! | [`replication`] | a broker's slaves or its master (907), and the epochs of its log (1007) |
-//! | [`table`] | [`Table`]: a map in the least memory |
+//! | [`table`] | [`Table`]: a map that takes little memory |
 //! | [`json`] | reads and writes JSON as fastjson does, with limits on depth and memory |
 //! | `declare` | the macro by which most bodies are declared |
 //!
@@ -36,7 +36,7 @@ pub mod route;
 pub mod stats;
 pub mod table;
 pub mod topic;
-/// A released path of [`DataVersion`].
+/// Keeps the path under which [`DataVersion`] was released.
 pub mod version {
     pub use super::DataVersion;
 }
@@ -72,16 +72,16 @@ const FILTER_SERVERS_MAX: usize = 1_024;
 /// The maximum number of addresses that one broker name may have.
 const ADDRESSES_MAX: usize = 4_096;
 
-/// Why a body cannot be read. The text is what the sender is told, with code 1.
+/// Why a body cannot be read. The text is what the sender is told, with the code `SYSTEM_ERROR`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum BodyError {
     /// The header's checksum is not that of the body. The text is RocketMQ's.
     #[error("crc32 not match")]
     Crc32 {
-        /// What the header says.
+        /// The checksum in the header.
         header: i32,
-        /// What the body has.
+        /// The checksum of the body.
         body: i32,
     },
     /// Not the JSON that is expected here: syntax, a type, too many entries.

@@ -1,4 +1,4 @@
-//! What operators ask a broker about its copies: [`HaStatus`] (907) and [`BrokerEpochs`] (1007).
+//! What operators ask a broker about its replication: [`HaStatus`] (907) and [`BrokerEpochs`] (1007).
 //! Source: RocketMQ `HARuntimeInfo`, `EpochEntryCache`.
 
 use serde::{Deserialize, Serialize};
@@ -25,7 +25,7 @@ pub struct HaStatus {
 pub struct SlaveConnection {
     /// Where the connection comes from.
     pub addr: String,
-    /// How far the slave has the log.
+    /// The log offset that the slave has acknowledged.
     pub slave_ack_offset: u64,
     /// The bytes that it lacks.
     pub diff: u64,

@@ -1,4 +1,4 @@
-//! The answer to "where is this topic?" (105), and the body of 217.
+//! A topic's route: the answer to `GET_ROUTEINFO_BY_TOPIC` (105), and the body of `REGISTER_TOPIC_IN_NAMESRV` (217).
 
 use super::declare::{bodies, from_json, to_json};
 use super::json::{exactly, list, object, table};
@@ -63,7 +63,7 @@ mod tests {
 
     #[test]
     fn the_answers_of_former_clients_and_servers_are_read() {
-        // As 4.9 writes it, the flag spelt as before 4.9, white space, nulls, fields of nobody.
+        // This route has 4.9's format, the flag's name from before 4.9, white space, nulls and an unknown field.
         let json = br#" { "orderTopicConf" : null, "queueDatas":[{"brokerName":"b","topicSynFlag":"2","perm":6}],
             "brokerDatas":[{"brokerAddrs":{0:"h:1", "1" : "h:2"},"brokerName":"b","cluster":"C"},{"brokerAddrs":null}],
             "filterServerTable":{"h:1":["f:1"],"h:2":null}, "other":{} }"#;

@@ -43,7 +43,7 @@ pub struct Progress {
     pub pull_offset: i64,
 }
 
-/// Throughput in some time.
+/// Throughput in one period of time.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize)]
 pub struct Passed {
     /// The average of one request.
@@ -54,7 +54,7 @@ pub struct Passed {
     pub tps: f64,
 }
 
-/// The answer to 315: recent throughput.
+/// The answer to `VIEW_BROKER_STATS_DATA` (315): recent throughput.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct PassedSince {
@@ -71,26 +71,26 @@ to_json!(PassedSince);
 /// A group's progress in the queues of a topic.
 #[derive(Debug, Clone, Default)]
 pub struct GroupProgress {
-    /// Messages that it has pulled a second, lately.
+    /// The group's recent rate of pulled messages per second.
     pub consume_tps: f64,
     /// By queue.
     pub queues: BTreeMap<QueueRef, Progress>,
 }
 
 impl GroupProgress {
-    /// The answer to 208.
+    /// The answer to `GET_CONSUME_STATS` (208).
     pub fn to_json(&self) -> Vec<u8> {
         let tps = json::standard(&self.consume_tps);
         object_of([("consumeTps", tps), ("offsetTable", by_queue(&self.queues))])
     }
 }
 
-/// The answer to 202: the queues of a topic, and how many messages a second have arrived lately.
+/// The answer to `GET_TOPIC_STATS_INFO` (202): the queues of a topic, and its recent rate of new messages per second.
 pub fn topic_stats_and_rate(queues: &BTreeMap<QueueRef, QueueOffsets>, put_tps: f64) -> Vec<u8> {
     object_of([("offsetTable", by_queue(queues)), ("topicPutTps", json::standard(&put_tps))])
 }
 
-/// The answer to 317: the progress of each group in each of its topics.
+/// The answer to `GET_BROKER_CONSUME_STATS` (317): the progress of each group in each of its topics.
 pub fn broker_consume_stats(
     broker_addr: &str,
     groups: &BTreeMap<String, Vec<GroupProgress>>,
@@ -112,12 +112,12 @@ pub fn broker_consume_stats(
     ])
 }
 
-/// The answer to 222: the offsets from which a group continues.
+/// The answer to `INVOKE_BROKER_TO_RESET_OFFSET` (222): the offsets from which a group continues.
 pub fn reset_offsets(queues: &BTreeMap<QueueRef, i64>) -> Vec<u8> {
     object_of([("offsetTable", by_queue(queues))])
 }
 
-/// The answer to 223: what each member of a group, by its client id, answered to 221.
+/// The answer to `INVOKE_BROKER_TO_GET_CONSUMER_STATUS` (223): the offsets that each group member reported, by client id.
 pub fn members_offsets(members: &BTreeMap<String, Vec<u8>>) -> Vec<u8> {
     let tables = members.iter().filter_map(|(id, body)| Some((&**id, queue_table(body)?)));
     object_of([("consumerTable", object_of(tables)), ("messageQueueTable", b"{}".to_vec())])
@@ -148,9 +148,9 @@ pub struct OffsetTable<V> {
     pub offset_table: Vec<(QueueRef, V)>,
 }
 
-/// Reads a body with [`OffsetTable`]s, by making `[[key,value],…]` of each `{key:value,…}` first.
+/// Reads a body with [`OffsetTable`]s. It first rewrites each table from `{key:value,…}` to `[[key,value],…]`.
 pub fn from_body<T: DeserializeOwned>(body: &[u8]) -> serde_json::Result<T> {
-    // `depth` counts braces from that of a table on, and is 0 outside of tables.
+    // `depth` counts the open braces within a table, including the table's own. It is 0 outside of tables.
     let (mut json, mut copied, mut depth) = (Vec::with_capacity(body.len()), 0, 0_usize);
     for (at, byte) in outside_strings(body).filter(|(_, byte)| b"{}:,".contains(byte)) {
         let (before, after) = (body[..at].trim_ascii_end(), body[at + 1..].trim_ascii_start());

@@ -35,7 +35,7 @@ struct TlsDialer {
     dial: Dial,
     tls: TlsClient,
     when: DialTls,
-    /// Servers that speak plain text alone, each with the time until which this is believed.
+    /// Servers that speak only plain text, each with the time at which TLS is tried again.
     plain: Mutex<BTreeMap<String, Instant>>,
 }
 
@@ -72,8 +72,8 @@ mod tests {
 
     use super::*;
 
-    /// Dials servers that close each connection on which something is sent. Also counts its connections, of which it
-    /// refuses one.
+    /// A dialer of servers that close each connection on which something is sent, and the count of its connections.
+    /// Connection number `refused` is refused.
     fn over_plain_text(refused: usize) -> (Dial, Arc<AtomicUsize>) {
         let dialled = Arc::new(AtomicUsize::new(0));
         let count = Arc::clone(&dialled);

@@ -33,12 +33,12 @@ pub enum CloseReason {
     /// The peer sent what is not a frame.
     #[error("protocol error: {0}")]
     Protocol(String),
-    /// The peer sent a frame over the limit, both in bytes.
+    /// The peer sent a frame over the size limit.
     #[error("{}", FrameError::TooLarge { bytes: *bytes, limit: *limit })]
     TooLarge {
-        /// What it announced.
+        /// The size that the frame announced, in bytes.
         bytes: usize,
-        /// The limit in force.
+        /// The limit in force, in bytes.
         limit: usize,
     },
     /// The peer speaks another protocol, in which it was answered.
@@ -55,7 +55,7 @@ pub enum CloseReason {
 impl CloseReason {
     /// The reason for an error of the stream. A broken pipe means that the peer has reset the connection
     /// before we wrote, since we never shut down one direction ourselves. With TLS, a peer whose process has ended
-    /// closes the connection without the message that should come before.
+    /// closes the connection without a `close_notify` alert, which shows as `UnexpectedEof`.
     pub(super) fn of_error(error: &io::Error) -> Self {
         match error.kind() {
             io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe => Self::ResetByPeer,
@@ -78,7 +78,7 @@ impl From<FrameError> for CloseReason {
 /// Why a connection has ended, and its state at that moment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Ended {
-    /// Why.
+    /// Why the connection has ended.
     pub reason: CloseReason,
     /// The peer's requests to which it has no answer, without one-way requests. The answer may be missing
     /// because the request was not finished, not begun, or because the answer was not sent yet.

@@ -73,7 +73,7 @@ pub trait Handler: Send + Sync + 'static {
     /// A connection has ended. This is called exactly once for each that was opened.
     fn closed(&self, _connection: &Connection, _reason: &CloseReason) {}
 
-    /// The same with the state of the connection. Handlers implement either this or [`Handler::closed`].
+    /// Like `closed`, with the connection's final state. Handlers implement either this or [`Handler::closed`].
     fn ended(&self, connection: &Connection, ended: &Ended) {
         self.closed(connection, &ended.reason);
     }
@@ -152,7 +152,7 @@ struct ConnectionState {
     /// One permit for each request that may wait for its response.
     calls: Semaphore,
     closed: CancellationToken,
-    /// Bytes that were read so far. They tell a slow answer from a peer that does not respond at all.
+    /// Bytes that were read so far. They distinguish a slow answer from a peer that does not respond at all.
     received_bytes: AtomicU64,
     is_kept: AtomicBool,
 }

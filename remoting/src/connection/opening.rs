@@ -93,7 +93,7 @@ impl Opening {
                 tracing::debug!(peer = %self.peer, %source, "a PROXY header that is not believed");
             }
         }
-        // More may follow the addresses, which is not used.
+        // Skip the rest of the header. Whatever follows its addresses is not used.
         while bytes > self.inbox.len() {
             bytes -= self.inbox.len();
             self.inbox.clear();

@@ -14,8 +14,8 @@ pub(super) struct TimeLimits {
     timer: Pin<Box<Sleep>>,
     /// Whether the timer may have gone off, or has been set anew, since it was polled.
     must_poll: bool,
-    /// Whether bytes were read or written since the timer went off. To read the clock each time
-    /// would take longer.
+    /// Whether bytes were read or written since the timer went off. Setting a flag is cheaper than
+    /// reading the clock each time.
     is_active: bool,
     /// When the timer last found the connection active; at most [`TimeLimits::idle_check`] too late.
     last_active: Instant,

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 /// [`WakeFlag::context`], which sets the flag when they wake the task, and only after that polled again.
 pub(super) struct WakeFlag {
     shared: Arc<FlagWaker>,
-    /// The waker that `shared` is.
+    /// `shared`, as a `Waker`.
     waker: Waker,
     /// The task's own waker, of which `shared` has a copy.
     task: Waker,
@@ -21,7 +21,7 @@ pub(super) struct WakeFlag {
 
 struct FlagWaker {
     is_set: AtomicBool,
-    /// A wake-up leaves the waker here, so that it need not be registered again.
+    /// The task's waker. A wake-up does not consume it, so it need not be registered again.
     task: Mutex<Waker>,
 }
 

@@ -79,7 +79,7 @@ fn lengths_are_judged_before_anything_is_waited_for() {
         refused(&[0, 0, 3, 0, 0, 0, 0, 101]),
         FrameError::HeaderTooLarge { bytes: 101, limit: 100 }
     ));
-    // Within the limits, and not there yet: waited for.
+    // The decoder waits for the rest of a frame that is within the limits.
     let mut inbox = BytesMut::from(&[0, 0, 3, 0, 0, 0, 0, 100][..]);
     assert!(FrameCodec::new(limits).decode(&mut inbox).unwrap().is_none());
     assert!(FrameCodec::new(limits).decode_eof(&mut inbox).is_err());

@@ -10,7 +10,7 @@ use bytes::{Buf, BufMut, BytesMut};
 use crate::ext::MAX_EXT_FIELDS;
 use crate::{FrameError, HeaderKind, Language, RemotingCommand};
 
-/// Bytes up to and with the remark's length.
+/// Bytes up to and including the remark's length.
 const FIXED_BYTES: usize = 17;
 
 /// Where a header has its id.

@@ -1,5 +1,5 @@
-//! A fast reader for JSON headers as Java, Go and we write them: without white space, with integers that are
-//! no texts, with strings that have no escapes, and with RocketMQ's keys only.
+//! A fast reader for JSON headers as Java, Go and we write them: without white space, with unquoted
+//! integers, with strings that have no escapes, and with RocketMQ's keys only.
 //!
 //! It declines any other header, which [`super::json`] then reads. It must never accept a wrong header, and
 //! never read a header differently; a test compares the two readers.
@@ -11,7 +11,7 @@ use crate::{ExtFields, Language, RemotingCommand};
 
 /// Digits of the longest `i32`.
 const INTEGER_DIGITS_MAX: u32 = 10;
-/// Bytes after a string's content that belong to it.
+/// The length of a string's closing quote.
 const QUOTE: usize = 1;
 
 /// Reads a header into a command that has the defaults. `None` means that the header is declined, and the command

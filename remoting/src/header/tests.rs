@@ -164,7 +164,7 @@ fn hostile_headers_are_refused() {
     }
     assert!(read_json(b"{\"remark\":\"\xff\"}").is_err());
     assert!(read_json(b"{\"extFields\":{\"\xff\":\"\xc3\"}}").is_err());
-    // Nesting where nobody looks is skipped without recursion, or refused; it never overflows the stack.
+    // Deep nesting under an unknown key is skipped without recursion, or refused; it never overflows the stack.
     let _ = read_json(deep.as_bytes());
 
     let fixed = "0069 00 0199 00000001 00000000";

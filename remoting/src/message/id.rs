@@ -4,7 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use chrono::{DateTime, Datelike as _};
 
-/// Where a message lies: `ip | port (4 bytes) | physical offset (8 bytes)`. `mqadmin` dials the
+/// Where a message is stored: `ip | port (4 bytes) | physical offset (8 bytes)`. `mqadmin` dials the
 /// address inside it (RocketMQ `MessageDecoder.createMessageId`).
 pub fn offset_id(store_host: SocketAddr, physical_offset: i64) -> String {
     format!("{}{:08X}{physical_offset:016X}", ip_hex(store_host.ip()), store_host.port())

@@ -26,19 +26,19 @@ pub const RETRY_TOPIC: &str = "RETRY_TOPIC";
 pub const REAL_TOPIC: &str = "REAL_TOPIC";
 /// Queue where a delayed or half message is to go.
 pub const REAL_QUEUE_ID: &str = "REAL_QID";
-/// Offset id of the message that a retry began with.
+/// Offset id of the original message, in its retries.
 pub const ORIGIN_MESSAGE_ID: &str = "ORIGIN_MESSAGE_ID";
-/// Topic of the message that a dead letter was (5.x).
+/// The original topic of a dead letter (5.x).
 pub const DEAD_LETTER_TOPIC: &str = "DLQ_ORIGIN_TOPIC";
-/// Id of the message that a dead letter was (5.x).
+/// The original message id of a dead letter (5.x).
 pub const DEAD_LETTER_MESSAGE_ID: &str = "DLQ_ORIGIN_MESSAGE_ID";
 /// Times and delays of 5.x's timer messages, in any of three forms.
 pub const TIMER: [&str; 3] = ["TIMER_DELIVER_MS", "TIMER_DELAY_SEC", "TIMER_DELAY_MS"];
 /// Region of the broker that stored it, for traces; the broker sets it.
 pub const REGION: &str = "MSG_REGION";
-/// The region of a broker that was told none.
+/// The region of a broker that has none configured.
 pub const DEFAULT_REGION: &str = "DefaultRegion";
-/// Whether its way is to be traced; the broker sets it.
+/// Whether message tracing is on for this message; the broker sets it.
 pub const TRACE: &str = "TRACE_ON";
 /// The client that waits for a reply: marks a request.
 pub const REPLY_TO_CLIENT: &str = "REPLY_TO_CLIENT";

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-/// The body is compressed; how, see [`COMPRESSION_MASK`].
+/// The body is compressed. The bits of [`COMPRESSION_MASK`] name the algorithm.
 pub const COMPRESSED: i32 = 0x1;
 /// Both transaction bits.
 pub const TRANSACTION_MASK: i32 = 0xC;
@@ -23,7 +23,7 @@ pub const COMPRESSION_ZSTD: i32 = 0x200;
 /// Zlib.
 pub const COMPRESSION_ZLIB: i32 = 0x300;
 
-/// The flag with its two address bits as the hosts are.
+/// The flag with its two IPv6 bits set to match these hosts.
 pub fn with_hosts(sys_flag: i32, born_host: SocketAddr, store_host: SocketAddr) -> i32 {
     let bit = |host: SocketAddr, bit| if host.is_ipv6() { bit } else { 0 };
     (sys_flag & !(BORN_HOST_V6 | STORE_HOST_V6))

@@ -16,7 +16,7 @@ use crate::connection::Connection;
 /// While a new connection waits, silent ones are looked for this often.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Each time, one of this many connections is closed, and at least one.
+/// One check closes at most `max_connections / CLOSED_SHARE` silent connections. This limit is at least 1.
 const CLOSED_SHARE: usize = 64;
 
 /// The shortest time between two warnings that all slots are in use.
@@ -46,7 +46,7 @@ struct OpenConnection {
     connection: Option<Connection>,
     /// Closes it after its requests are answered.
     end: CancellationToken,
-    /// How much had been read at the last check, and since when it has not been more.
+    /// How many bytes had been read at the last check, and since when that number is unchanged.
     received_bytes: u64,
     silent_since: Instant,
 }

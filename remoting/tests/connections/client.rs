@@ -206,7 +206,7 @@ async fn a_closed_client_closes_its_connections_and_refuses_calls() {
     let error = client.invoke(BROKER, request(1, 0), SECOND).await.unwrap_err();
     assert!(matches!(error, InvokeError::NotSent(Cause::Closed)), "{error}");
     tokio::time::timeout(SECOND, server.next_end()).await.unwrap();
-    // The same while it dials.
+    // Closing the client also fails a call that is still connecting.
     let fast = server.at.client_options().dial;
     let dial: Dial = Arc::new(move |to| Box::pin(join(fast(to), sleep(SECOND)).map(|both| both.0)));
     let client = Client::new(ClientOptions { dial, ..ClientOptions::default() });

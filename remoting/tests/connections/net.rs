@@ -24,7 +24,7 @@ use crate::SECOND;
 /// What a pipe of this network holds before its writer waits.
 pub(crate) const PIPE_BYTES: usize = 1024;
 
-/// The way into the network.
+/// Opens connections on the network in memory.
 #[derive(Clone)]
 pub(crate) struct Net(mpsc::UnboundedSender<DuplexStream>);
 
@@ -59,7 +59,7 @@ impl Net {
 /// Answers by a function, counts requests, and remembers how connections have ended.
 pub(crate) struct Recording {
     answer: Box<dyn Handler>,
-    /// The load balancer that is believed.
+    /// The load balancer whose PROXY headers are trusted.
     pub(crate) proxy: Option<IpAddr>,
     begun: AtomicUsize,
     ended: Mutex<Vec<Ended>>,

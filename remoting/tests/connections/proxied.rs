@@ -1,4 +1,4 @@
-//! Connections that a load balancer passes on: whose they are, and who is believed.
+//! Connections through a load balancer: which client they come from, and whose PROXY headers are trusted.
 
 use signpost_remoting::connection::CloseReason;
 use signpost_remoting::{Connection, RemotingCommand, Reply};
@@ -19,7 +19,7 @@ fn with_origin(connection: &Connection, _request: RemotingCommand) -> Reply {
     Reply::Now(RemotingCommand::response(0).with_body(connection.origin().to_string()))
 }
 
-/// A binary header for a connection from 10.1.1.1:40000, with this much behind its addresses.
+/// A binary header for a connection from 10.1.1.1:40000, with `more` bytes after its addresses.
 fn binary(more: usize) -> Vec<u8> {
     let length = u16::try_from(12 + more).unwrap().to_be_bytes();
     let addresses = [10, 1, 1, 1, 10, 1, 1, 2, 0x9C, 0x40, 0x26, 0x94];

@@ -114,7 +114,7 @@ async fn a_peer_that_does_not_end_its_frame_is_cut_off() {
     let server = answering(echo).start_with(|limits| limits.connection.idle = 3_600 * SECOND);
     let mut raw = server.connect();
     let bytes = frames(&[request(11, 1)]);
-    // Whole ones, each with the beginning of the next, are never too late.
+    // The time limit starts again with each frame, so slow frames that follow each other do not exceed it.
     for _ in 0..3 {
         raw.write(&bytes[..5]).await;
         sleep(40 * SECOND).await;
@@ -219,7 +219,7 @@ async fn when_all_places_are_taken_the_most_silent_connections_make_room() {
         assert_eq!(timeout(SECOND, silent.receive()).await, Ok(None));
     }
     ask(&mut busy, 105).await;
-    // The next one waits until one of those that ask has been silent for as long.
+    // The next connection waits until one that has sent requests has been silent for `silence`.
     let mut next = server.connect();
     let (begun, mut answered) = (Instant::now(), None);
     next.send(request(105, 7)).await;

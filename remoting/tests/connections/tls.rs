@@ -165,7 +165,7 @@ async fn a_shutdown_sends_all_of_an_encrypted_answer() {
     assert_eq!(server.take_reasons(), [CloseReason::Drained]);
 }
 
-/// The process of a broker that ends does not send the last message that TLS asks for.
+/// A broker whose process ends does not send TLS's `close_notify` alert.
 #[tokio::test]
 async fn a_client_whose_process_ends_has_closed_the_connection() {
     let (server, mut stream, mut answer) = begin(PortSecurity::Both, b"", "").await;

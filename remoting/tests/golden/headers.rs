@@ -17,7 +17,7 @@ macro_rules! request {
     }};
 }
 
-/// The same with the answer, which is a success.
+/// Like `request!`, for the answer, which must be a success.
 macro_rules! answer {
     ($file:expr, $header:ident $fields:tt) => {{
         let (answer, expected) = (Capture::load($file).answer.expect($file), $header $fields);

@@ -1,7 +1,7 @@
 //! Golden frames: at least one for each of the name server's request codes.
 //!
 //! Each `.txt` file here is a request and, where there is one, its answer, byte for byte. `text`
-//! lines are the bytes as they stand, `hex` lines are hexadecimal. What was seen on the wire says
+//! lines are literal bytes, `hex` lines are hexadecimal. A file that was captured from the wire says
 //! so in its first line; the other requests are derived from the layout, independently of the codec.
 
 mod bodies;
@@ -16,7 +16,7 @@ use signpost_testkit::hex;
 use signpost_testkit::requests::frames;
 use tokio_util::codec::Decoder as _;
 
-/// Every code that a name server serves, the one that it sends (905), and one that is nobody's.
+/// Every code that a name server serves, the one that it sends (905), and one that is not assigned (999).
 const CODES: [i32; 25] = [
     100, 101, 102, 103, 104, 105, 106, 205, 206, 216, 217, 219, 224, 304, 311, 312, 313, 318, 319,
     322, 327, 901, 904, 905, 999,

@@ -47,7 +47,7 @@ pub(crate) fn json() -> Vec<Vec<u8>> {
     all.into_iter().map(String::into_bytes).collect()
 }
 
-/// Strings with escapes, which a reader takes apart in a buffer, beside entries, with bare keys.
+/// Long strings with escapes, which a reader unescapes in a buffer, combined with many entries and with unquoted keys.
 fn escaped() -> Vec<String> {
     let mut all = Vec::new();
     for bytes in [100_000, 130_000, 400_000] {
@@ -72,8 +72,8 @@ fn escaped() -> Vec<String> {
     all
 }
 
-/// For compressed registrations: lists and tables of entries that are as short as can be, counts of
-/// what is not there, and much of one byte.
+/// For compressed registrations: lists and tables of the shortest possible entries, counts that
+/// exceed the entries present, and long runs of one byte.
 pub(crate) fn zlib() -> Vec<Vec<u8>> {
     let word = |count: usize| (count as i32).to_be_bytes().to_vec();
     let part = |text: &[u8]| [word(text.len()), text.to_vec()].concat();

@@ -1,5 +1,5 @@
-//! The most that stock brokers, clients and name servers send, in the forms that they send it in:
-//! many entries, and names as short as this many distinct ones can be.
+//! The largest bodies that stock brokers, clients and name servers send, in their own formats:
+//! many entries, with the shortest names that are still distinct.
 
 use signpost_remoting::body::consumers::{ConsumerIds, LockBatch};
 use signpost_remoting::body::heartbeat::{ConsumerData, Heartbeat, ProducerData, Subscription};
@@ -32,7 +32,7 @@ fn shortest(_kind: &str, at: usize) -> String {
 
 const NAMINGS: [(&str, Naming); 3] =
     [("usual", usual), ("numbered", numbered), ("shortest", shortest)];
-/// All that the shortest names can tell apart.
+/// The number of distinct names that `shortest` can make.
 const TOPICS: usize = 36 * 36 * 36;
 /// Groups of one client, and queues in one request for locks: as many as are allowed.
 const GROUPS_MAX: usize = 1_024;
@@ -124,7 +124,7 @@ fn answers(name: Naming) {
         queue_datas: (0..BROKERS).map(queues).collect(),
         ..TopicRouteData::default()
     };
-    // Each broker's name stands there three times: with three letters it would be too dense.
+    // Each broker's name occurs three times. With names of three letters the body would exceed its allowance.
     let named = |at| format!("br-{}", name("broker", at));
     let of_cluster = |at| (named(at), BrokerData { broker_name: named(at), ..broker(at) });
     let clusters = ClusterInfo {

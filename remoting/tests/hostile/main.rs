@@ -5,7 +5,7 @@
 //! | --- | --- |
 //! | [`decoders`] | the decoders of this crate, each with an input that it takes |
 //! | [`inputs`] | bad inputs made of good ones, and generated ones |
-//! | [`dense`] | those that are few bytes and would be much more once they are read |
+//! | [`dense`] | inputs of few bytes that would take much more memory once they are read |
 //! | [`large`] | the largest and the densest that stock peers send |
 //!
 //! ```text
@@ -38,11 +38,11 @@ static MEMORY: PeakAlloc = PeakAlloc;
 
 static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
 
-/// Times the bytes received that a decoder may take.
+/// A decoder may take this many bytes of memory for each byte received.
 const FACTOR: usize = 4;
-/// For what does not grow with them: texts of errors, first capacities, a window to inflate with.
+/// The memory allowed in addition, for fixed costs: error texts, initial capacities, zlib's window.
 const BESIDES_BYTES: usize = 64 * 1024;
-/// Malformed inputs for each decoder, at least.
+/// The minimum number of malformed inputs for each decoder.
 const MALFORMED: usize = 200;
 
 #[test]
@@ -64,10 +64,10 @@ fn nothing_panics_and_nothing_swells() {
     assert!(swollen.is_empty(), "{} swell:\n{}", swollen.len(), swollen.join("\n"));
 }
 
-/// Bytes that a zlib stream really has, as far as it can be read and may be.
+/// The inflated length of a zlib stream, up to its first error or to `max_bytes`.
 fn inflated_bytes(input: &[u8], max_bytes: usize) -> usize {
     let mut inflated = Vec::new();
-    // What is wrong with it shows in the decoder.
+    // Errors are ignored here, because the decoder under test finds them.
     let _ = ZlibDecoder::new(input).take(max_bytes as u64).read_to_end(&mut inflated);
     inflated.len()
 }
@@ -89,7 +89,7 @@ fn judge<'a>(decoder: &Decoder, inputs: impl Iterator<Item = &'a Vec<u8>>) -> Ve
         }
     }
     println!("{name}: {count} inputs, {refused} refused");
-    // What takes any text refuses none.
+    // A decoder that accepts any text refuses nothing, so all its inputs count.
     let malformed = if decoder.refuses { refused } else { count };
     assert!(malformed >= MALFORMED, "{name}: only {malformed} were bad");
     swollen

@@ -48,7 +48,7 @@ impl Allowance {
     }
 }
 
-/// What the sender of such a body is told.
+/// The error text for a body that exceeds its allowance.
 const TOO_DENSE: &str = "too many entries for so few bytes";
 
 /// A type that is written as an object; the macro `bodies!` implements it.
@@ -93,7 +93,7 @@ pub(in crate::body) fn table<K: DeserializeOwned + Ord, V>(
     table_by(max, move |key, value, allowance| Ok((key, read(value, allowance)?)))
 }
 
-/// The same, where `read` may put a value under another key than the object does.
+/// Like `table`, but `read` also returns the key, which may differ from the one in the JSON.
 pub(in crate::body) fn table_by<K: DeserializeOwned + Ord, V>(
     max: usize,
     read: impl Fn(K, &RawValue, &Allowance) -> Result<(K, V)>,
@@ -114,7 +114,7 @@ pub(in crate::body) fn table_by<K: DeserializeOwned + Ord, V>(
     }
 }
 
-/// Reads an entry that is a text or a number, and nothing that only stands for one.
+/// Reads an entry without fastjson's conversions: a quoted number is not accepted as a number, nor a number as a text.
 pub(in crate::body) fn exactly<T: DeserializeOwned>(
     value: &RawValue,
     _allowance: &Allowance,

@@ -23,7 +23,7 @@ pub(super) use self::scalar::Scalar;
 use self::unquoted_keys::JsonSizes;
 use super::BodyError;
 
-/// The deepest nesting that is read. A registration with static topics has eight levels, and no body more.
+/// The deepest nesting that is read. The deepest real body, a registration with static topics, has eight levels.
 const DEPTH_MAX: usize = 32;
 
 /// Reads an object of either form with `read`, and takes no more memory than the [`Allowance`] for
@@ -48,7 +48,7 @@ pub(super) fn read_part<T>(
     read_value(part, allowance, read)
 }
 
-/// The same for any value, not only for an object.
+/// Like `read_part`, for any JSON value, not only for an object.
 pub(super) fn read_value<T>(
     text: &[u8],
     allowance: &Allowance,

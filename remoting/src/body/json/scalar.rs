@@ -1,4 +1,4 @@
-//! Reads texts, numbers and booleans as fastjson does: each may be written as another one, and an
+//! Reads texts, numbers and booleans as fastjson does: it converts between these types, and an
 //! empty text leaves a number or a boolean at its default.
 
 use std::borrow::Cow;
@@ -11,7 +11,7 @@ use crate::raw_json::text_of;
 
 /// The type of a field that is neither a list nor a table nor an object.
 pub(in crate::body) trait Scalar: Sized {
-    /// Reads the field; none leaves it at its default.
+    /// Reads the field. `None` means that it keeps its default.
     fn read(value: &RawValue, allowance: &Allowance) -> serde_json::Result<Option<Self>>;
 }
 

@@ -1,7 +1,7 @@
 //! Puts keys into quotes where fastjson leaves the quotes out, so that serde_json can read the text,
 //! and refuses JSON that nests too deep.
 //!
-//! This looks only for strings and for keys. Whatever else is wrong with the text, serde_json finds.
+//! This looks only for strings and for keys. serde_json finds all other errors in the text.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -102,7 +102,7 @@ fn walk(text: &[u8], mut found: impl FnMut(Found)) -> Result<(), BodyError> {
                 key_next = byte == b'{';
             }
             b'}' | b']' => {
-                // If more end than have begun, serde_json refuses the text.
+                // If there are too many closing brackets, serde_json refuses the text.
                 depth = depth.saturating_sub(1);
                 key_next = false;
             }
@@ -184,7 +184,7 @@ mod tests {
             assert_eq!(quoted(open.repeat(DEPTH_MAX / levels + 1).as_bytes()), deep);
             assert_eq!(quoted(open.repeat(1_000_000).as_bytes()), deep);
         }
-        // Side by side is not deep.
+        // Sibling lists add no depth.
         assert!(quoted("[],".repeat(1000).as_bytes()).is_ok());
     }
 

@@ -1,7 +1,7 @@
-//! What a broker registers: the body of 103.
+//! What a broker registers: the body of `REGISTER_BROKER` (103).
 //!
-//! The body has one of three layouts, which the sender's protocol version and the first byte tell. The
-//! field `compressed` does not: brokers from 5.0.0 to 5.3.3 set it to false for compressed bodies.
+//! The body has one of three layouts, chosen by the sender's protocol version and the first byte. The
+//! field `compressed` is unreliable: brokers from 5.0.0 to 5.3.3 set it to false for compressed bodies.
 //!
 //! | version | first byte | layout |
 //! | --- | --- | --- |
@@ -65,8 +65,8 @@ impl RegisterBody {
         }
     }
 
-    /// How many bytes [`RegisterBody::decode`] has to read for this body: those that it has, or those to
-    /// which it inflates. This takes the time of inflating, but no memory.
+    /// How many bytes [`RegisterBody::decode`] has to read for this body: its length, or its inflated length
+    /// if it is compressed. This takes the time of inflating, but no memory.
     ///
     /// # Errors
     /// The body cannot be inflated, or inflates to more than `inflated_bytes_max`.

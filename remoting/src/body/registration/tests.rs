@@ -78,7 +78,7 @@ fn sent_by(version: i32, body: &RegisterBody, compressed: bool) -> RegisterBody 
 }
 
 proptest! {
-    // Compressing takes most of the time of these.
+    // These tests run fewer cases, because compressing is slow.
     #![proptest_config(ProptestConfig::with_cases(96))]
 
     #[test]
@@ -163,7 +163,7 @@ fn what_fastjson_takes_is_taken() {
     assert_eq!(read.topics["Name"], TopicConfig::default());
     assert_eq!(read.topics.len(), 2);
     assert_eq!(read.mapping_infos["S"].curr_id_map, Table::from([(0, 0), (1, 1)]));
-    // Nothing said of filter servers is an empty list.
+    // A body that does not mention filter servers has an empty list of them.
     let empty = decode(513, br#"{"topicConfigSerializeWrapper":null}"#).unwrap();
     assert_eq!(empty.filter_servers, Some(Vec::new()));
 }
@@ -195,7 +195,7 @@ fn a_bomb_is_not_inflated() {
     assert!(bomb.len() < INFLATED_BYTES_MAX);
     let limit = INFLATED_BYTES_MAX;
     assert_eq!(decode(513, &bomb), Err(BodyError::TooLarge { limit }));
-    // Exactly as much as is allowed goes; one byte more does not.
+    // A body exactly at the limit is accepted; one byte more is refused.
     let body = RegisterBody { filter_servers: Some(Vec::new()), ..RegisterBody::default() };
     let mut plain = inflated(&body.encode_compressed(409));
     plain.resize(limit, 0);
