@@ -1,4 +1,4 @@
-//! A connection that a server has accepted. Its first byte tells TLS from plain text, so that one port serves both:
+//! A connection that a server has accepted. Its first byte distinguishes TLS from plain text, so one port serves both:
 //! a TLS handshake begins with 0x16, which begins no message of the protocols served here.
 
 use std::io;
@@ -95,7 +95,7 @@ impl<Io: AsyncRead + AsyncWrite + Unpin> AcceptedStream<Io> {
         Self { state, keys, replicas_only: false, peer: TlsPeer::default() }
     }
 
-    /// The same for a port that serves replicas alone. Reading fails with `PermissionDenied` unless the other end shows
+    /// Like `new`, for a port that serves only replicas. Reading fails with `PermissionDenied` unless the other end shows
     /// a replica's certificate of the trusted authority.
     pub fn from_replica(io: Io, keys: TlsKeys) -> Self {
         Self { replicas_only: true, ..Self::new(io, Some(keys)) }
@@ -106,7 +106,7 @@ impl<Io: AsyncRead + AsyncWrite + Unpin> AcceptedStream<Io> {
         self.peer.clone()
     }
 
-    /// Takes back the bytes that were read last, and tells by them anew whether TLS begins. A load balancer that passes
+    /// Puts back the bytes that were read last, and detects TLS again, starting with them. A load balancer that passes
     /// TLS through needs this: it writes a header in plain text before the handshake. Does nothing after a handshake.
     pub fn begin_again(&mut self, read: &[u8]) {
         self.state = match std::mem::replace(&mut self.state, State::Refused) {
@@ -118,7 +118,7 @@ impl<Io: AsyncRead + AsyncWrite + Unpin> AcceptedStream<Io> {
         };
     }
 
-    /// Tells by the first bytes whether TLS begins. If it does, rustls has to read them, too.
+    /// Detects from the first bytes whether TLS begins. If it does, they are put back for rustls to read.
     fn begin(&mut self, read: &[u8]) -> io::Result<()> {
         let State::New(mut io) = std::mem::replace(&mut self.state, State::Refused) else {
             return Err(refused());
@@ -153,7 +153,7 @@ impl<Io: AsyncRead + AsyncWrite + Unpin> AcceptedStream<Io> {
                 Vec::new()
             }
         };
-        // Nobody else sets it.
+        // This cannot fail, because only this line sets the names.
         let _ = self.peer.0.set(names);
         self.state = State::Encrypted(Box::new(stream));
         Ok(())

@@ -37,7 +37,7 @@ impl TlsClient {
         self.handshake(io, address).await.map_err(|error| with_address(&error, address))
     }
 
-    /// The same with a server that may speak plain text alone. Returns `None` if it does. Then another connection is
+    /// Like `connect`, for a server that may speak only plain text. Returns `None` if it does. Then another connection is
     /// needed, because this one has ended.
     ///
     /// # Errors
@@ -80,7 +80,7 @@ fn with_address(error: &io::Error, address: &str) -> io::Error {
 }
 
 /// Whether a handshake has failed as it does with a server that speaks plain text alone. Most close the connection.
-/// Signpost's port for RocketMQ's protocol sends an alert, and others answer what is no TLS.
+/// Signpost's port for RocketMQ's protocol sends an alert, and others answer with bytes that are not TLS.
 fn is_of_plain_server(error: &io::Error) -> bool {
     use io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset, UnexpectedEof};
     use rustls::Error::{AlertReceived, InvalidMessage};

@@ -13,7 +13,7 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 /// Where certificate, key and trusted authority are, as PEM.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TlsFiles {
-    /// The certificate of this process, with all that lead to the authority. Servers need one.
+    /// The certificate of this process, with its intermediate certificates. Servers need one.
     pub certificate: Option<PathBuf>,
     /// Its private key.
     pub key: Option<PathBuf>,
@@ -37,7 +37,7 @@ pub enum TlsError {
     File {
         /// The file.
         path: PathBuf,
-        /// Why not.
+        /// Why it cannot be read.
         error: io::Error,
     },
     /// A file does not hold what it should.
@@ -51,12 +51,12 @@ pub enum TlsError {
     /// Only one of certificate and key is given.
     #[error("a certificate needs its private key, and a key its certificate: give both files")]
     Half,
-    /// They do not fit together.
+    /// rustls refuses the certificates or the key.
     #[error("certificate and key cannot be used: {0}")]
     Rustls(#[from] rustls::Error),
 }
 
-/// Certificate, key, authority; empty where no file is given.
+/// The contents of the certificate, key and authority files, in this order; empty where no file is given.
 pub(crate) fn read_all(files: &TlsFiles) -> Result<[Vec<u8>; 3], TlsError> {
     let read = |path: &Option<PathBuf>| match path {
         None => Ok(Vec::new()),
@@ -87,7 +87,7 @@ pub(crate) fn certificates(
     }
 }
 
-/// What a file holds is not what it should.
+/// The error for a file with the wrong content.
 pub(crate) fn wrong(path: &Path, problem: String) -> TlsError {
     TlsError::Content { path: path.to_owned(), problem }
 }

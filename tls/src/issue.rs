@@ -1,4 +1,4 @@
-//! Makes a certificate authority of a cluster's own, and certificates with it.
+//! Creates a cluster's own certificate authority, and issues certificates with it.
 
 use std::ops::Range;
 use std::time::{Duration, SystemTime};
@@ -35,15 +35,15 @@ pub enum IssueError {
     /// The authority's files do not hold a certificate and its key.
     #[error("the authority cannot be used: {0}")]
     Authority(String),
-    /// A certificate without a name is nobody's.
+    /// No name was given, so the certificate would identify nobody.
     #[error("a certificate needs at least one name")]
     NoName,
-    /// What was asked for cannot stand in a certificate.
+    /// A requested name or value is not valid in a certificate.
     #[error("no certificate can be made: {0}")]
     Certificate(#[from] rcgen::Error),
 }
 
-/// Issues certificates that are trusted by all who trust its own.
+/// A certificate authority. Whoever trusts its certificate also trusts the certificates that it issues.
 pub struct Authority {
     issuer: Issuer<'static, KeyPair>,
 }
@@ -52,7 +52,7 @@ impl Authority {
     /// A new authority with this name.
     ///
     /// # Errors
-    /// The name cannot stand in a certificate.
+    /// The name is not valid in a certificate.
     pub fn create(name: &str, lifetime: Duration) -> Result<(Self, Issued), IssueError> {
         let params = authority_params(name, validity(lifetime));
         let key = KeyPair::generate()?;
@@ -89,12 +89,12 @@ impl Authority {
     /// A certificate for these host names and addresses, for servers and clients alike.
     ///
     /// # Errors
-    /// There is no name, or one of them cannot stand in a certificate.
+    /// There is no name, or one of them is not valid in a certificate.
     pub fn issue(&self, names: Vec<String>, lifetime: Duration) -> Result<Issued, IssueError> {
         self.issue_for(names, validity(lifetime))
     }
 
-    /// The same with any time in which the certificate is valid. It is public only for tests.
+    /// Like `issue`, with any validity period. It is public only for tests.
     #[doc(hidden)]
     pub fn issue_for(
         &self,
@@ -122,7 +122,7 @@ fn common_name(subject: &Name) -> Option<String> {
     }
 }
 
-/// The time from now on.
+/// The validity period of a certificate that is issued now.
 fn validity(lifetime: Duration) -> Range<SystemTime> {
     let now = SystemTime::now();
     now - CLOCK_TOLERANCE..now + lifetime

@@ -1,4 +1,4 @@
-//! What a process shows to others, and whom it trusts. Both come from files, which are read again when they change.
+//! A process's certificate and key, and the authorities that it trusts. Their files are read again when they change.
 
 use std::ops::Range;
 use std::path::Path;
@@ -20,13 +20,13 @@ use crate::files::{TlsError, TlsFiles, certificates, read_all, wrong};
 use crate::names::{dns_names, replica_name_in, validity_of};
 use crate::verify::{AnyClient, ServerAnywhere, ServerCheck, provider};
 
-/// How often the files are looked at.
+/// How often the files are checked for changes.
 const LOOK_INTERVAL: Duration = Duration::from_secs(10);
 
-/// How many looks lie between two warnings that new files cannot be used.
+/// The warning that new files cannot be used is repeated after this many checks.
 const WARNING_LOOKS: u32 = 30;
 
-/// What a process shows to others, and whom it trusts. Clones share it, and see new files at the same time.
+/// A process's certificate and key, and its trusted authorities. Clones share them, and see new files at the same time.
 #[derive(Clone, derive_more::Debug)]
 #[debug("TlsKeys({:?})", _0.load().files)]
 pub struct TlsKeys(Arc<ArcSwap<Loaded>>);
@@ -34,7 +34,7 @@ pub struct TlsKeys(Arc<ArcSwap<Loaded>>);
 /// The files and their content.
 pub(crate) struct Loaded {
     files: TlsFiles,
-    /// Equal bytes need not be parsed again.
+    /// The contents of the files, kept so that unchanged files are not parsed again.
     bytes: [Vec<u8>; 3],
     /// `None` means that there is no certificate to show.
     pub(crate) server: Option<Arc<ServerConfig>>,
@@ -110,12 +110,12 @@ impl TlsKeys {
         self.0.load().reload_problem.load_full()
     }
 
-    /// From when on all certificates are valid, the authority's too. `None` means that there are none.
+    /// The latest start of validity among all certificates, including the authority's. `None` means that there are none.
     pub fn begins(&self) -> Option<SystemTime> {
         self.0.load().validities.iter().map(|valid| valid.start).max()
     }
 
-    /// When the first of the certificates ends, the authority's too. `None` means that there are none.
+    /// The earliest expiry among all certificates, including the authority's. `None` means that there are none.
     pub fn ends(&self) -> Option<SystemTime> {
         self.0.load().validities.iter().map(|valid| valid.end).min()
     }

@@ -9,7 +9,7 @@ use x509_cert::der::{Decode as _, Encode as _};
 use x509_cert::ext::pkix::SubjectAltName;
 use x509_cert::ext::pkix::name::GeneralName;
 
-/// Every replica's certificate has a name with this end. No host has one, because `signpost` is no top-level domain.
+/// Every replica's certificate has a name with this suffix. No host has one, because `signpost` is no top-level domain.
 const REPLICA_DOMAIN: &str = ".replica.signpost";
 
 /// The name that marks a certificate as that of a replica.

@@ -18,7 +18,7 @@ impl<Io> Reread<Io> {
         Self { first: Vec::new(), io }
     }
 
-    /// Takes back the bytes that were read last.
+    /// Puts back the bytes that were read last, so that the next read returns them again.
     pub(crate) fn put_back(&mut self, read: &[u8]) {
         self.first.splice(..0, read.iter().copied());
     }

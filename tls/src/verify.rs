@@ -1,4 +1,4 @@
-//! Whose certificates are accepted, and the rules for that which rustls does not have.
+//! Whose certificates are accepted, and the verification rules that rustls does not provide.
 
 use std::sync::{Arc, LazyLock};
 
@@ -14,9 +14,9 @@ use crate::names::replica_name_in;
 /// Whose certificate a client accepts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ServerCheck {
-    /// One of the trusted authority, for the host that was dialled.
+    /// A certificate from the trusted authority, for the host that was dialled.
     Host,
-    /// One of the trusted authority, for a replica. Its host does not matter, so that a replica may move.
+    /// A replica's certificate from the trusted authority. Its host does not matter, so that a replica may move.
     Replica,
     /// Any, as RocketMQ's own clients do by default. Nobody can read the traffic, but anybody can pose as the server.
     Nothing,

@@ -54,7 +54,7 @@ async fn a_port_for_replicas_refuses_everybody_else() {
     near.write_all(b"hello").await.expect("written");
     let error = answer(AcceptedStream::from_replica(far, server.clone())).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::PermissionDenied, "{error}");
-    // Whoever only looks whether the port is open is not refused.
+    // A peer that only checks whether the port is open is not refused.
     let (near, far) = connection();
     drop(near);
     let error = answer(AcceptedStream::from_replica(far, server)).await.unwrap_err();
@@ -88,7 +88,7 @@ async fn a_handshake_that_is_cut_at_any_byte_is_an_error() {
             let (client_reader, mut client_writer) = split(from_client);
             let (mut server_reader, mut server_writer) = split(to_server);
             let there = async {
-                // An end that has gone reads nothing more.
+                // Errors are ignored, because the server may have closed its end already.
                 let _ = copy(&mut client_reader.take(passed), &mut server_writer).await;
                 let _ = server_writer.shutdown().await;
             };

@@ -22,7 +22,7 @@ fn connection() -> (DuplexStream, DuplexStream) {
     duplex(64 * 1024)
 }
 
-/// Answers one greeting with the same.
+/// Echoes one greeting.
 async fn answer(mut accepted: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<()> {
     let mut greeting = [0; 5];
     accepted.read_exact(&mut greeting).await?;
@@ -48,7 +48,7 @@ async fn greet(client: &TlsClient, io: DuplexStream) -> io::Result<CertificateDe
     Ok(certificates[0].clone())
 }
 
-/// Has this client greet a server with these keys. Returns what became of it at the client, and the client's names as
+/// Has this client greet a server with these keys. Returns the client's result, and the client's names as
 /// the server knows them.
 async fn meet(
     server: &TlsKeys,
