@@ -33,8 +33,8 @@ pub enum Identity {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Caller {
     pub identity: Identity,
-    /// The role that it had when the call was admitted. This is for those who read the log. Whoever decides anything
-    /// looks it up again.
+    /// The caller's role when the call was admitted. It only informs readers of the log: every decision looks the role
+    /// up again.
     pub role: AccessRole,
     /// The host that it has called from.
     pub address: Option<IpAddr>,
@@ -42,8 +42,8 @@ pub struct Caller {
     pub call: Cow<'static, str>,
 }
 
-/// Decodes what a caller asks for. It must not name a caller again: input that does so many times would overflow the
-/// stack of whoever decodes it.
+/// Decodes the command or request that is wrapped with its caller. A second such wrapper inside is refused, because
+/// deeply nested input would overflow the decoder's stack.
 pub(crate) fn not_nested<'de, D, T>(deserializer: D) -> Result<Box<T>, D::Error>
 where
     D: Deserializer<'de>,
@@ -77,7 +77,7 @@ mod tests {
         let twice = codec::encode(&by(identity, once.clone())).expect("small");
         let refused = codec::decode::<RouteCommand>(&twice).expect_err("named twice");
         assert!(refused.to_string().contains("again"), "{refused}");
-        // Each level takes as many bytes as the first, so this would be a hundred thousand of them.
+        // Each level of nesting has the same bytes as the first, so this input has 100,000 levels.
         let level = &bytes[..bytes.len() - 8];
         codec::decode::<RouteCommand>(&level.repeat(100_000)).expect_err("not an overflow");
         assert_eq!(codec::decode::<RouteCommand>(&bytes).expect("as before"), once);

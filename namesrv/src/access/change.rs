@@ -35,7 +35,7 @@ pub enum AccessChange {
     PutCredential { name: String, role: AccessRole, brokers: Vec<BrokerPattern> },
     /// Removes a credential with all its proofs.
     RemoveCredential { name: String },
-    /// Adds a proof to a credential. A signing key that the credential has already gets this secret.
+    /// Adds a proof to a credential. If the credential already has this signing key, the key's secret is replaced.
     AddProof { credential: String, proof: Proof },
     /// Removes a proof from a credential.
     RemoveProof { credential: String, label: String },

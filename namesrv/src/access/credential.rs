@@ -38,7 +38,7 @@ pub struct BrokerPattern {
 }
 
 impl BrokerPattern {
-    /// Whether it holds this broker. Without a cluster only the names are compared.
+    /// Whether the pattern matches this broker. Without a cluster only the names are compared.
     pub(super) fn holds(&self, cluster: Option<&str>, name: &str) -> bool {
         let fits =
             |pattern: &Option<String>, name: &str| pattern.as_ref().is_none_or(|of| of == name);
@@ -64,8 +64,8 @@ impl FromStr for BrokerPattern {
 /// What proves that a caller has a credential.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Proof {
-    /// RocketMQ's AccessKey and SecretKey, with which requests are signed. A signature cannot be checked with a hash of
-    /// the secret.
+    /// RocketMQ's AccessKey and SecretKey, with which requests are signed. The secret is encrypted, not hashed, because
+    /// a signature cannot be checked with a hash of the secret.
     SigningKey { access_key: String, secret: SealedSecret },
     /// A token for HTTP. Tokens are random and long, so a slow hash would gain nothing.
     Token { sha256: [u8; 32] },
@@ -76,7 +76,7 @@ pub enum Proof {
 }
 
 impl Proof {
-    /// How it is called where it is listed and revoked. This shows no secret.
+    /// The name under which the proof is listed and revoked. It contains no secret.
     pub fn label(&self) -> String {
         match self {
             Self::SigningKey { access_key, .. } => label::key(access_key),
@@ -93,7 +93,7 @@ impl Debug for Proof {
     }
 }
 
-/// The labels of proofs. Each belongs to one credential at most, and so does what it stands for.
+/// The labels of proofs. Each label belongs to one credential at most, and so does each proof.
 pub(super) mod label {
     pub(crate) const NETWORK: &str = "network:";
 

@@ -28,31 +28,29 @@ pub(crate) enum Need<'a> {
 /// A broker that a caller speaks for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ClaimedBroker<'a> {
-    /// `None` means that the request names none.
+    /// `None` means that the request names no cluster.
     pub(crate) cluster: Option<&'a str>,
     pub(crate) name: &'a str,
 }
 
 impl<'a> Need<'a> {
-    /// To speak for one broker.
     pub(crate) fn broker(key: &'a BrokerKey) -> Self {
         Self::brokers([key])
     }
 
-    /// To speak for several.
     pub(crate) fn brokers(keys: impl IntoIterator<Item = &'a BrokerKey>) -> Self {
         let claimed =
             |key: &'a BrokerKey| ClaimedBroker { cluster: Some(&key.cluster), name: &key.name };
         Self::Broker(keys.into_iter().map(claimed).collect())
     }
 
-    /// To speak for brokers that are known by their names alone.
+    /// The right to speak for brokers that are known by their names alone.
     pub(crate) fn names(names: impl IntoIterator<Item = &'a BrokerName>) -> Self {
         let claimed = |name: &'a BrokerName| ClaimedBroker { cluster: None, name };
         Self::Broker(names.into_iter().map(claimed).collect())
     }
 
-    /// To speak for the brokers of one name, whose cluster may not be known.
+    /// The right to speak for the brokers of one name, whose cluster may not be known.
     pub(crate) fn group(cluster: Option<&'a str>, name: &'a str) -> Self {
         Self::Broker(vec![ClaimedBroker { cluster, name }])
     }
@@ -107,7 +105,7 @@ impl Denial {
     }
 }
 
-/// A name as a refusal shows it. A request may name anything, and logs, replicas and terminals get the refusal.
+/// Makes a name short and printable. A request may contain any text, and the refusal reaches logs, replicas and terminals.
 fn excerpt(name: &str) -> String {
     let printable = |c: char| if c.is_control() { char::REPLACEMENT_CHARACTER } else { c };
     name.chars().take(SHOWN_CHARS_MAX).map(printable).collect()

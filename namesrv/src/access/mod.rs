@@ -34,7 +34,7 @@ pub use self::sealing::SealedSecret;
 pub(crate) use self::sealing::{Secret, SecretsKey};
 pub(crate) use self::table::{AccessTable, token_hash};
 
-/// The version of the cluster from which on the log may hold access control. Earlier releases cannot read it.
+/// The first cluster version whose log may hold entries for access control. Earlier releases cannot read them.
 pub(crate) const ACCESS_VERSION: u32 = 2;
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ use crate::answers::{RefusedCall, milliseconds};
 
 /// How long a call is remembered after it was made last.
 const KEPT_FOR: Duration = Duration::from_secs(24 * 3600);
-/// How many are remembered. Further ones are left out, so that nobody can fill the memory with them.
+/// How many different calls are remembered. Further ones are left out, so that nobody can fill the memory with them.
 const CALLS_MAX: usize = 1_000;
 /// The shortest time between two searches for calls that may be forgotten.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(60);
@@ -23,7 +23,7 @@ type CallKey = (Identity, Option<IpAddr>, String);
 #[derive(Debug, Default)]
 pub(crate) struct RefusedCalls {
     calls: BTreeMap<CallKey, Occurrences>,
-    /// When calls that may be forgotten were last looked for, because there was no room.
+    /// When `calls` was last searched for expired entries because it was full.
     searched: Option<Instant>,
 }
 
@@ -78,7 +78,7 @@ impl RefusedCalls {
     }
 }
 
-/// The calls that several replicas have refused. A broker sends the same to each replica, so these are added up.
+/// Merges the refused calls of several replicas. A broker sends the same call to each replica, so counts are added up.
 pub(crate) fn merge(lists: impl IntoIterator<Item = RefusedCall>) -> Vec<RefusedCall> {
     let mut merged: BTreeMap<CallKey, RefusedCall> = BTreeMap::new();
     for refused in lists {
@@ -101,7 +101,7 @@ impl From<RefusedCall> for signpost_api::RefusedCalls {
         let RefusedCall { identity, address, call, why, count, first_ms, last_ms } = refused;
         let credential = match identity {
             Identity::Credential { name, .. } => Some(name.to_string()),
-            // Operators may do everything.
+            // Operators may do everything, so they never appear in this list.
             Identity::Anonymous | Identity::Operator { .. } => None,
         };
         let host = address.map(|address| address.to_string());

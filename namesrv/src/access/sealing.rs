@@ -1,5 +1,5 @@
 //! Signing secrets are encrypted before they enter the log, with a key that every replica has in a file. So neither the
-//! log nor a snapshot nor a backup gives one away.
+//! log nor a snapshot nor a backup reveals a secret.
 
 use std::fs::File;
 use std::io::Read as _;
@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 /// The length of the key, before it is encoded.
 const KEY_BYTES: usize = 32;
 
-/// No more of a key file is read.
+/// At most this many bytes of a key file are read.
 const FILE_BYTES_MAX: u64 = 4096;
 
 /// A secret in plain text. Unlike the type of the HTTP API, it cannot be encoded: so no log entry, and no call between
@@ -59,7 +59,7 @@ impl SecretsKey {
         Some(Self(LessSafeKey::new(UnboundKey::new(&AES_256_GCM, &bytes).ok()?)))
     }
 
-    /// Encrypts the secret of this AccessKey of this credential. Nobody can make it the secret of another one.
+    /// Encrypts the secret of this AccessKey of this credential. The result cannot be used for another key or credential.
     ///
     /// # Errors
     /// The system gives no random numbers.
@@ -94,7 +94,7 @@ impl SecretsKey {
     }
 }
 
-/// What is authenticated with a secret. The length keeps the two names apart.
+/// The associated data (AAD) of an encrypted secret. The length prefix keeps the two names apart.
 fn owner(credential: &str, access_key: &str) -> Aad<Vec<u8>> {
     let length = (credential.len() as u64).to_le_bytes();
     Aad::from([&length[..], credential.as_bytes(), access_key.as_bytes()].concat())

@@ -120,10 +120,10 @@ impl AccessTable {
         Some((Identity::Credential { name: owner.clone(), proof: label.clone() }, &known.proof))
     }
 
-    /// Decides what a change writes. `None` means that everything is so already.
+    /// Decides what a change writes. `None` means that nothing would change.
     ///
     /// # Errors
-    /// The change does not fit to what the table has.
+    /// The change conflicts with the content of the table.
     pub(crate) fn decide(&self, index: Index, change: AccessChange) -> AccessDecision {
         match change {
             AccessChange::PutCredential { name, role, brokers } => {

@@ -171,7 +171,7 @@ fn settings_change_one_by_one() {
     assert_eq!(*scene.tables.access().settings(), expected);
 }
 
-/// The type belongs to the HTTP API, where the order of its variants does not matter.
+/// `AccessMode` is defined with the HTTP API, where the order of its variants does not matter. In the log it does.
 #[test]
 fn the_log_stores_modes_by_these_numbers() {
     let stored = codec::encode(&[AccessMode::Open, AccessMode::Observe, AccessMode::Enforced]);
