@@ -1,5 +1,5 @@
-//! Changes by operators and tools (205, 216, 217, 327), and the settings (318, 319), which cannot be changed
-//! over this protocol. Source: RocketMQ 5.3.3 `DefaultRequestProcessor`, `RouteInfoManager`.
+//! Requests that change topics and write permissions (205, 216, 217, 327), and requests for the settings (318, 319),
+//! which cannot be changed over this protocol. Source: RocketMQ 5.3.3 `DefaultRequestProcessor`, `RouteInfoManager`.
 //!
 //! `mqadmin` sends each request to every name server that it knows, so each change arrives once for
 //! every replica. Repeating a change has no effect.
@@ -26,7 +26,7 @@ use crate::topics::{UNDELETED, routed_brokers};
 
 /// The longest topic name in bytes, as in the HTTP API.
 const TOPIC_BYTES_MAX: usize = 255;
-/// An embedded broker reports the deletion of a topic a moment after it has answered the tool. Request 216 waits this long for that.
+/// How long [`delete_topic`] waits for an embedded broker, which reports a deletion just after it has answered the tool.
 const REPORTED_WITHIN: Duration = Duration::from_secs(1);
 
 /// Handles WIPE_WRITE_PERM_OF_BROKER (205) and ADD_WRITE_PERM_OF_BROKER (327). The answer says how many topics the
@@ -109,7 +109,7 @@ pub(super) fn put_topic(Admitted { shared, caller, request, .. }: Admitted<'_>) 
         match until_led(deadline, put).await {
             // A stock name server also answers with success, and does nothing.
             Ok(_) | Err(ServiceError::NotFound(Missing::Broker(_))) => Ok(done()),
-            // A stock broker of 5.x lists a topic in this way, also one that it is still to delete.
+            // A stock broker of 5.x reports its topics with this request, even a topic that it has yet to delete.
             Err(error) if brokers.len() == 1 && error.to_string().contains(UNDELETED) => Ok(done()),
             Err(error) => Err(error),
         }

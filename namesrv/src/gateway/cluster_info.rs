@@ -1,4 +1,4 @@
-//! All brokers and clusters (106). Every broker of 5.x asks for them every 5 s, so the answer is written once
+//! Lists all brokers and clusters. Every broker of 5.x asks for them every 5 s, so the answer is encoded once
 //! after each change, and not for each request. Source: RocketMQ 5.3.3 `RouteInfoManager.getAllClusterInfo`.
 
 use std::sync::Arc;
@@ -22,7 +22,7 @@ struct CachedAnswers {
     answers: [Option<Bytes>; 2],
 }
 
-/// Answers 106, for every version with integer keys without quotes, as stock name servers do.
+/// Handles GET_BROKER_CLUSTER_INFO (106). Integer keys have no quotes for any client version, as on stock name servers.
 pub(super) fn answer(shared: &Arc<Shared>, request: RemotingCommand) -> Handled {
     let is_legacy = request.version < STANDARD_JSON_VERSION;
     shared.read(NoTopic, move |shared, view| {

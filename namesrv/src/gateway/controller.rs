@@ -240,7 +240,7 @@ fn ask_leader<T: TryFrom<Answer> + Send>(
     })
 }
 
-/// Answers from the group as a quorum confirms it, or not at all: a broker would take the role that an old answer gives it.
+/// Reads the group linearizably, and never falls back to a local read: a broker would take the role in a stale answer.
 fn read_group(
     shared: &Arc<Shared>,
     name: BrokerName,
@@ -287,8 +287,8 @@ pub(super) fn heartbeat(Admitted { shared, connection, request, .. }: Admitted<'
 }
 
 /// Notes a heartbeat on the fast path, if [`heartbeat`] has lately accepted one of the same broker on this connection.
-/// `None` means that [`heartbeat`] must handle it. It is judged anew if it is signed, or if the tables have changed: a
-/// credential may have been removed.
+/// `None` means that [`heartbeat`] must handle it. The sender's rights are checked again if the heartbeat is signed, or
+/// if the tables have changed: a credential may have been removed.
 pub(super) fn ready_heartbeat(
     shared: &Shared,
     connection: &Connection,

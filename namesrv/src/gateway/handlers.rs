@@ -143,8 +143,8 @@ pub(super) fn answer(
         }
     };
     let caller = match caller {
-        // A broker takes any error for "unchanged", and stops registering. So it is told to register, and that answer
-        // tells it why it may not.
+        // A broker treats any error as "unchanged", and stops registering. So it is told to register, and the answer to
+        // its registration says why it may not.
         Err(ServiceError::Denied { .. } | ServiceError::Unavailable(_))
             if request.code == code::QUERY_DATA_VERSION =>
         {
@@ -152,7 +152,7 @@ pub(super) fn answer(
         }
         caller => caller?,
     };
-    // Only brokers that want to stay registered send these. Their connections are not closed for others.
+    // Only brokers that want to stay registered send these. Their connections are not closed to make room for new ones.
     if let code::REGISTER_BROKER | code::BROKER_HEARTBEAT | code::QUERY_DATA_VERSION = request.code
     {
         connection.keep();

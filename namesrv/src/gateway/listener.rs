@@ -27,7 +27,7 @@ const BACKLOG: u32 = 1024;
 /// How long a stop waits for answers that are under way.
 const DRAIN: Duration = Duration::from_secs(5);
 
-/// If all connections are in use, those on which no request has arrived for this long are closed for new ones.
+/// At the limit of connections, those on which no request has arrived for this long are closed to make room for new ones.
 /// Hardly any answer takes longer.
 const SILENCE_MIN: Duration = Duration::from_secs(2);
 

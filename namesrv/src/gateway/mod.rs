@@ -7,14 +7,14 @@
 //! | `senders` | who has sent a request, and whether that is allowed |
 //! | [`listener`] | when the replica accepts connections |
 //! | `reading`, `writing` | how fresh reads are, and how long changes are tried |
-//! | `routes` | 105 |
-//! | `cluster_info` | 106 |
-//! | `lists` | 206, 224, 304, 311 to 313, 901 |
-//! | `kv` | 100, 101, 102, 219 |
-//! | `admin` | 205, 216, 217, 318, 319, 327 |
-//! | `controller` | 1001 to 1013, and 904 of brokers in controller mode |
-//! | `notices` | 905, which is sent to brokers |
-//! | `registration` | 103, 104, 322, 904, and the ends of brokers' connections |
+//! | `routes` | the route of a topic (request code 105) |
+//! | `cluster_info` | all brokers and clusters (106) |
+//! | `lists` | lists of topics, and the members of a group (206, 224, 304, 311 to 313, 901) |
+//! | `kv` | the KV configuration (100, 101, 102, 219) |
+//! | `admin` | changes of topics and write permissions, and the settings (205, 216, 217, 318, 319, 327) |
+//! | `controller` | the controller's requests (1001 to 1013), and heartbeats of brokers in controller mode (904) |
+//! | `notices` | the notice to brokers that the smallest id in their group has changed (905) |
+//! | `registration` | registrations and their renewals (103, 104, 322, 904), and the ends of brokers' connections |
 //!
 //! One table in [`crate::errors`] turns errors into response codes. Requests that need no wait are answered on
 //! the connection's own task.
@@ -62,7 +62,7 @@ struct Shared {
     service: Arc<NameService>,
     config: RemotingConfig,
     registrations: Arc<Registrations>,
-    /// For lines about peers that do not speak RocketMQ's protocol.
+    /// Limits the log lines about peers that do not speak RocketMQ's protocol.
     log_limit: LogLimit,
     /// The header of an answer that was read locally.
     found_locally: Prepared,
@@ -112,7 +112,6 @@ impl Gateway {
     }
 }
 
-/// Logs a request.
 fn trace(connection: &Connection, request: &RemotingCommand) {
     tracing::debug!(
         peer = %connection.peer(), connection = connection.id(), code = request.code,

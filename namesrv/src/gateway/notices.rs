@@ -2,9 +2,9 @@
 //! wait for this (RocketMQ's `notifyMinBrokerIdChanged`, off by default).
 //!
 //! The leader sends each notice once, as a one-way request. A broker that misses it learns of the change when
-//! it asks for the members of its group (901), which brokers do every second. So do brokers that take signed
-//! requests alone: notices are not signed, because whoever registers a broker chooses the addresses in them, and
-//! could repeat such a signature at other brokers as a request of their own.
+//! it asks for the members of its group (901), which brokers do every second. Brokers that accept only signed requests
+//! learn of it in this way too. Notices are not signed, because whoever registers a broker chooses the addresses in
+//! them, and could replay the signature at other brokers in a request of their own.
 //! Source: RocketMQ 5.3.3 `RouteInfoManager.notifyMinBrokerIdChanged`.
 
 use std::collections::{BTreeMap, BTreeSet};

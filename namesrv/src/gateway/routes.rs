@@ -18,7 +18,7 @@ use crate::routes::RouteView;
 const ZONE_MODE: &str = "__ZONE_MODE";
 const ZONE_NAME: &str = "__ZONE_NAME";
 
-/// The fast path for nearly all requests: 105 for a topic that exists, if the answer may come from this
+/// The fast path for nearly all requests: the route of a topic that exists, if the answer may come from this
 /// replica's tables, and the sender surely may read.
 pub(super) fn ready<'s>(shared: &'s Shared, request: &RemotingCommand) -> Option<Ready<'s>> {
     if !shared.answers_locally() || request.body.len() > shared.service.config.limits.body_bytes {
@@ -32,7 +32,7 @@ pub(super) fn ready<'s>(shared: &'s Shared, request: &RemotingCommand) -> Option
     Some(Ready { answer: &shared.found_locally, body })
 }
 
-/// Answers 105.
+/// Handles GET_ROUTEINFO_BY_TOPIC (105).
 pub(super) fn route(shared: &Arc<Shared>, request: RemotingCommand) -> Handled {
     let topic = topic_of(&request).to_owned();
     shared.read(Needed::Topic(topic), move |shared, view| {

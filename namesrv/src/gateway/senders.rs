@@ -71,8 +71,8 @@ impl Shared {
         checked.map_err(|error| sender.explain(error))
     }
 
-    /// Admits the sender of a request that changes something, or renews a lease. In open mode it is named, too: the
-    /// leader may know already that the rules are enforced.
+    /// Admits the sender of a request that changes something, or renews a lease. The sender is identified in open mode
+    /// too, because the leader may already know that the rules are enforced.
     ///
     /// # Errors
     /// It may not do this, or has signed wrongly, and the rules are enforced.
@@ -125,7 +125,7 @@ impl Shared {
         Sender { identity: Identity::Anonymous, call, doubt }
     }
 
-    /// Whoever has signed this request. `None` means nobody.
+    /// Who has signed this request. `None` means that it is not signed.
     fn signer_of(&self, request: &RemotingCommand) -> Result<Option<Identity>, Doubt> {
         let Some(access_key) = access_key_of(request) else { return Ok(None) };
         let signer = self.service.access.signer(access_key).map_err(Doubt::Unchecked)?;
@@ -148,8 +148,8 @@ impl Shared {
         })
     }
 
-    /// Whether nobody else can have read what arrives on this connection. Behind a load balancer that holds only if
-    /// both parts of the way are trusted.
+    /// Whether nobody else can have read what arrives on this connection. For plain text through a load balancer,
+    /// both the balancer and the client must be in trusted networks.
     fn is_private(&self, connection: &Connection) -> bool {
         let is_trusted = |host: IpAddr| {
             self.config.trusted_networks.iter().any(|network| network.contains(host))
@@ -165,8 +165,8 @@ pub(super) fn host_of(connection: &Connection) -> IpAddr {
 }
 
 impl Sender {
-    /// The rights that the sender needs. A wrong signature is refused whatever the call needs. So then it needs an administrator, which
-    /// nobody is who has proved nothing.
+    /// The rights that the sender needs. A wrong signature must be refused whatever the call needs. Its sender is
+    /// anonymous, so requiring an administrator has that effect.
     fn need<'n>(&self, need: &'n Need<'n>) -> &'n Need<'n> {
         match self.doubt {
             Some(Doubt::Wrong) => &Need::Admin,

@@ -26,7 +26,7 @@ impl Shared {
     }
 }
 
-/// Answers with the result of a task. If it has none, the outcome is unknown for the reason `if_cut`.
+/// Answers with the result of a task. If the task panics or is cancelled, the outcome is unknown for the reason `if_cut`.
 pub(super) fn answer_of(
     task: JoinHandle<Result<RemotingCommand, ServiceError>>,
     if_cut: &'static str,

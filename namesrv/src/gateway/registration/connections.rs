@@ -231,10 +231,10 @@ mod tests {
         // The other part of a split registration, of the same content.
         broker.registered(50, Some((8, 77)));
         assert_eq!([7, 8].map(|hash| broker.repeat(hash)), [Some((50, 77)); 2]);
-        // The content has moved on.
+        // The registered content has changed.
         broker.registered(50, Some((8, 78)));
         assert_eq!((broker.repeat(7), broker.repeat(8)), (None, Some((50, 78))));
-        // Something was written: what it made of the content is not known yet.
+        // A registration was written to the log, and the digest of the resulting content is not known yet.
         broker.registered(50, None);
         assert_eq!(broker.repeat(8), None);
         // Another connection starts from nothing.

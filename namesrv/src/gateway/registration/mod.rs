@@ -306,8 +306,8 @@ impl Registrations {
 }
 
 /// Whether the next attempt may succeed: there was no leader, its answer was lost, an expiry was not decided yet, or
-/// the registration kept changing. All these requests may be repeated, because the leader recognises what the first one
-/// has changed.
+/// the registration kept changing. Registrations, renewals and unregistrations are safe to repeat, because the leader
+/// recognises what the first attempt has changed.
 fn is_temporary(error: &ServiceError) -> bool {
     error.lacks_leader()
         || matches!(

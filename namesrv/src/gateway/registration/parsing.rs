@@ -135,7 +135,7 @@ fn mapping_of(info: TopicQueueMappingInfo) -> QueueMapping {
 /// so that a few large ones cannot take all memory.
 const BYTES_PER_PERMIT: usize = 64 * 1024;
 
-/// The largest size of a registration after decompression. Parsing takes at most four times its size.
+/// The largest size of a registration after decompression. Parsing needs at most four times its size in memory.
 pub(super) const INFLATED_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// How many of the largest uncompressed registrations may be parsed at once.
@@ -205,7 +205,7 @@ impl RegistrationDecoder {
         Ok(ParsePermit { is_large: bytes > SMALL_BYTES, more_time, _permits: permits })
     }
 
-    /// Runs work on a thread of its own, one after the other.
+    /// Runs `work` on a thread of its own. Only one such job runs at a time.
     pub(super) async fn on_own_thread<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
@@ -219,7 +219,7 @@ impl RegistrationDecoder {
         match done.await {
             Ok(done) => done,
             Err(error) if error.is_panic() => resume_unwind(error.into_panic()),
-            // The runtime ends, and this task ends with it.
+            // The runtime is shutting down, and this task ends with it.
             Err(_) => std::future::pending().await,
         }
     }
@@ -260,7 +260,7 @@ mod tests {
         assert_eq!((register.protocol, register.claim), (Protocol::Remoting, None));
     }
 
-    /// Each becomes one record of a snapshot.
+    /// A mapping becomes one record of a snapshot, and so does a broker's list of filter servers.
     #[test]
     fn filter_servers_and_mappings_are_bounded() {
         let long = TopicQueueMappingInfo { scope: "x".repeat(513), ..Default::default() };

@@ -43,8 +43,8 @@ type RenewalResult = Result<StockRenewalAnswer, ServiceError>;
 /// A renewal that waits, and where its answer goes.
 pub(super) type QueuedRenewal = (RenewalWithIdentity, oneshot::Sender<RenewalResult>);
 
-/// Handles BROKER_HEARTBEAT (904). As at stock name servers, the answer is a success if the header can be read, and brokers do not wait
-/// for it.
+/// Handles BROKER_HEARTBEAT (904). As at stock name servers, the answer is a success if the header can be read.
+/// Brokers do not wait for the answer.
 pub(in crate::gateway) fn heartbeat(admitted: Admitted<'_>) -> Handled {
     let Admitted { shared, connection, caller, request } = admitted;
     let header = BrokerHeartbeatHeader::from_ext(&request.ext)?;
@@ -87,7 +87,7 @@ pub(in crate::gateway) fn query_version(admitted: Admitted<'_>) -> Handled {
     Ok(Reply::later(answer.unwrap_or_else(|error| failed(&error))))
 }
 
-/// The answer to 322. With `changed` it makes the broker register.
+/// The answer to QUERY_DATA_VERSION. If `changed` is true, the broker registers again.
 pub(in crate::gateway) fn version_answer(changed: bool) -> RemotingCommand {
     done().with_ext(QueryDataVersionResponseHeader { changed }.to_ext())
 }

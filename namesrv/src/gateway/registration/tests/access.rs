@@ -1,4 +1,4 @@
-//! Brokers that may speak for themselves alone, and for how long.
+//! Access control for stock brokers: each may speak only for itself, and only until its proof is revoked.
 
 use std::time::Duration;
 
@@ -63,7 +63,7 @@ async fn a_broker_does_not_speak_for_another_one() {
         for request in [foreign.registration(), foreign.unregistration(), foreign.heartbeat()] {
             is_refused(&mut wire, request, words).await;
         }
-        // It has not become a connection of that broker either.
+        // The refused requests have not tied this connection to broker `b`, so closing it must not remove `b`.
         drop(wire);
     }
     sleep(Duration::from_secs(10)).await;
@@ -90,7 +90,7 @@ async fn a_revoked_broker_renews_nothing_on_its_open_connection_even_by_the_same
         is_refused(&mut wire, request, "nothing has proved who asks").await;
     }
     assert_eq!(counts(), (1, 2));
-    // It is told to register, for it would take an error for "unchanged".
+    // The broker is told to register, because it would treat an error as "unchanged".
     let query = RemotingCommand { code: request::QUERY_DATA_VERSION, ..stock.unregistration() };
     let answer = wire.ask_ok(query).await;
     assert_eq!(answer.ext.get("changed"), Some("true"));

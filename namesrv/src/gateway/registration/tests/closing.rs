@@ -24,7 +24,7 @@ async fn registered(scene: &ClusterScene) -> Wires {
     wires
 }
 
-/// Nothing happens to it until its lease ends.
+/// Checks that broker `a` stays registered until its lease ends.
 async fn stays(scene: &ClusterScene) {
     scene.lives_on().await;
     scene.is_gone_within(Duration::from_secs(100)).await;
@@ -109,7 +109,7 @@ async fn without_a_grace_only_the_lease_ends_it() {
 #[tokio::test(start_paused = true)]
 async fn a_silent_replica_vetoes() {
     let (scene, wires) = with_broker().await;
-    // The leader hears of it, and can ask nobody.
+    // The leader learns of the closed connections, but cannot ask the other replicas.
     scene.leader().log.set_calls(Calls::Refuse);
     scene.kill(wires);
     scene.lives_on().await;
@@ -131,7 +131,7 @@ async fn a_replica_that_shuts_down_reports_no_lost_brokers() {
     let (scene, wires) = with_broker().await;
     scene.replica(2).stop.cancel();
     sleep(Duration::from_millis(100)).await;
-    // Only the leader has the address and is refused there, so it matters who has closed each connection.
+    // Only the leader knows the broker's port and finds that it refuses, so it matters who has closed each connection.
     scene.kill(wires);
     stays(&scene).await;
 }
@@ -141,7 +141,7 @@ async fn in_a_new_term_the_leader_is_told_again() {
     let (scene, wires) = with_broker().await;
     scene.kill(wires);
     sleep(GRACE / 2).await;
-    // Whatever was told in the former term is void.
+    // Reports from the former term no longer count.
     for replica in scene.replicas.values() {
         replica.log.begin_term(2, 1);
     }
@@ -155,7 +155,7 @@ async fn what_was_told_in_a_former_term_is_not_judged_in_a_new_one() {
     let scene = ClusterScene::new();
     scene.hosts.set(Port::Accepts);
     let wires = scene.replicated(&[2, 3], &stock()).await;
-    // The leader has heard where it listens.
+    // After this pause the leader has been told where the broker listens.
     sleep(Duration::from_secs(2)).await;
     scene.kill(wires);
     sleep(GRACE / 2).await;
@@ -225,7 +225,7 @@ async fn a_silent_broker_that_expired_is_told_by_closing_its_connections() {
     wire.receives_nothing_for(Duration::from_secs(55)).await;
     assert!(wire.closes_within(Duration::from_secs(30)).await);
     assert!(!scene.is_alive("a"));
-    // It wakes, and is back with its next registration.
+    // The broker resumes, and is back with its next registration.
     let mut again = scene.leader().connect();
     again.register_ok(&stock()).await;
     assert!(scene.is_alive("a"));

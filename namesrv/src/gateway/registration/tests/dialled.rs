@@ -1,6 +1,6 @@
-//! Brokers whose addresses may be dialled: a closed connection is never proof alone, and a port that
-//! refuses two replicas is, whatever the others say. The last tests show from when the grace counts, if a follower
-//! reports a closed connection late or was restarted.
+//! Brokers whose addresses may be dialled. A closed connection alone never proves that such a broker has ended. A port
+//! that refuses two replicas proves it, even if the others do not answer. The last tests show when the grace begins if
+//! a follower reports a closed connection late or was restarted.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,7 +23,7 @@ use crate::service::call_handler;
 use crate::service::forwarding::{Envelope, Reply, decode, encode};
 use crate::service::request::{Answer, Request};
 
-/// All replicas know it within this time, when one of them is silent, too.
+/// A killed broker is removed within this time, even if one replica does not answer.
 const SOON: Duration = Duration::from_millis(1_500);
 const GRACE: Duration = Duration::from_secs(1);
 
@@ -48,7 +48,7 @@ async fn with_broker_at(replicas: &[NodeId]) -> (ClusterScene, Wires) {
     (scene, wires)
 }
 
-/// The broker has no connection left. It stays while it listens, and is gone within this time after its end.
+/// Checks that a broker without connections stays while it listens, and is gone `within` this time once its port refuses.
 async fn stays_until_its_port_refuses(scene: &ClusterScene, within: Duration) {
     sleep(Duration::from_secs(10)).await;
     assert!(scene.is_alive("a"), "it listens, and will be back");
@@ -168,12 +168,12 @@ async fn a_broker_that_is_killed_while_it_waits_for_an_answer_is_gone_too() {
 async fn who_lives_stays_when_all_its_connections_are_closed_by_others() {
     let (scene, wires) = with_broker_at(&[1, 2, 3]).await;
     drop(wires);
-    // It comes back with its next registration, 30 s later, and is killed before the one after.
+    // The broker comes back with its next registration, 30 s later.
     sleep(Duration::from_secs(29)).await;
     assert!(scene.is_alive("a"));
     let wires = scene.listening(&[1, 2, 3], &stock()).await;
     scene.lives_on().await;
-    // This time it is killed before it has come back.
+    // Its connections are closed again. This time it is killed before it has come back.
     drop(wires);
     stays_until_its_port_refuses(&scene, 2 * SOON).await;
 }
@@ -218,12 +218,12 @@ async fn nobody_can_have_another_host_dialled() {
         drop(scene.replicated(&[1, 2, 3], &stock).await);
     }
     sleep(Duration::from_secs(60)).await;
-    // Only the one that the connections come from, while these were open.
+    // Only the host that the connections come from was dialled, while they were open.
     let own = format!("{HOST}:10911");
     assert!(scene.hosts.dialled().iter().all(|dialled| *dialled == own));
 }
 
-/// That one replica has dialled the host of the connections allows the others to dial that host, and no other.
+/// Once one replica has dialled the host that the connections come from, the others may dial that host, and no other.
 #[tokio::test(start_paused = true)]
 async fn a_broker_that_registers_another_host_is_dialled_only_where_it_came_from() {
     for connected in [&[1, 2, 3][..], &[1], &[2]] {
@@ -244,7 +244,7 @@ async fn behind_a_load_balancer_that_hides_them_brokers_live_until_their_leases_
     for stock in [at("192.0.2.2"), at("broker.test")] {
         let wires = scene.replicated(&[1, 2, 3], &stock).await;
         sleep(Duration::from_secs(5)).await;
-        // It restarts.
+        // All connections close, as when the load balancer restarts.
         drop(wires);
         scene.lives_on().await;
     }
@@ -270,7 +270,7 @@ async fn a_broker_that_hangs_up_after_an_error_or_without_an_answer_stays() {
             false => sleep(Duration::from_secs(3)).await,
         }
         drop(wires);
-        // The replica sees the end before it has an answer.
+        // The replica sees the connection end before it has the leader's answer.
         sleep(Duration::from_millis(1)).await;
         scene.leader().log.set_rounds(Rounds::Confirm);
         scene.lives_on().await;

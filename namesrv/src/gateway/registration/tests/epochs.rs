@@ -1,5 +1,4 @@
-//! When a stock broker's registration begins a new epoch, and what a late unregistration may take
-//! away.
+//! When a stock broker's registration begins a new epoch, and which registration a late unregistration may remove.
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::time::Duration;
@@ -64,7 +63,7 @@ async fn an_unregistration_of_another_address_or_connection_takes_nothing_away()
 async fn a_late_unregistration_of_the_former_process_takes_nothing_away() {
     let (scene, stock, mut former) = with_stock().await;
     let _wires = scene.broker(&stock).await;
-    // It repeats itself once more before it goes: that does not make the new epoch its own.
+    // The former process repeats its registration once more before it ends. That does not make the new epoch its own.
     former.register_ok(&stock).await;
     for wire in former.each() {
         wire.unregister_ok(&stock).await;
@@ -95,7 +94,7 @@ async fn a_process_that_is_master_again_can_take_itself_away_at_any_replica() {
 #[tokio::test(start_paused = true)]
 async fn a_process_that_is_registered_anew_on_its_connection_can_take_itself_away() {
     let (scene, stock, mut wires) = with_stock().await;
-    // An operator has taken it away, and it comes back with its next repeat.
+    // An operator has unregistered the broker, and it comes back with its next periodic registration.
     scene.leader().log.apply(unregistration(master("a")));
     for _ in 0..2 {
         sleep(Duration::from_secs(30)).await;
@@ -110,7 +109,7 @@ async fn a_process_that_is_registered_anew_on_its_connection_can_take_itself_awa
 async fn a_process_that_only_renews_on_a_new_connection_can_take_itself_away_there() {
     let (scene, stock) = (ClusterScene::new(), stock());
     drop(scene.broker(&stock).await);
-    // As brokers do that ask first whether they must register again.
+    // Only a renewal arrives on the new connection, as with brokers that first ask whether they must register again.
     let mut wire = scene.leader().connect();
     wire.ask_ok(stock.heartbeat()).await;
     wire.unregister_ok(&stock).await;
@@ -138,8 +137,8 @@ enum Step {
     Register(NodeId),
 }
 
-/// apache/rocketmq#11043: a late unregistration or expiry against a fresh registration. From the
-/// first acknowledged registration of the new process on it is never missing, whatever the order.
+/// apache/rocketmq#11043: a late unregistration or expiry races with a fresh registration. Once a registration of the
+/// new process is acknowledged, the broker is never missing, whatever the order.
 #[test]
 fn in_a_thousand_random_orders_a_live_broker_is_never_missing() {
     let seed = number_from("RACE_SEED").unwrap_or_else(|| RandomState::new().hash_one("seed"));

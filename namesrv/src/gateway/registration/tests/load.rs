@@ -1,4 +1,4 @@
-//! Many brokers with many topics, which repeat themselves all the time.
+//! Many brokers with many topics, which keep repeating their registrations.
 
 use std::time::Duration;
 
@@ -83,7 +83,7 @@ async fn registrations_that_do_not_fit_memory_together_wait_for_each_other() {
     let large = Stock::new("a", &topics.iter().map(String::as_str).collect::<Vec<_>>());
     let compressed = Bytes::from(large.body.encode_compressed(large.version));
     assert!(compressed.len() < 32 * 1024, "{} bytes", compressed.len());
-    // A small one takes a quarter of the memory. A compressed one counts as what it becomes, and takes all.
+    // A small registration takes a quarter of the memory. A compressed one counts with its inflated size, and takes all.
     for (body, at_once) in [(stock().registration().body, 4), (compressed, 1)] {
         let scene = ClusterScene::with(|config| config.limits.registration_bytes = 64 * 1024);
         let log = &scene.leader().log;

@@ -1,4 +1,4 @@
-//! Leases are renewed, their ends are decided, and roles are read while the leader applies a command with many topics.
+//! Leases are renewed, expiries are decided, and roles are read while the leader applies a command with many topics.
 
 use std::time::Duration;
 

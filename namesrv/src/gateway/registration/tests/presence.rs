@@ -28,14 +28,14 @@ async fn register(scene: &ClusterScene, incarnation: u64, host: &str) -> Index {
     registered.expect("registered").epoch
 }
 
-/// Holds one request after the other at a replica, until the task is aborted.
+/// Holds one presence request after the other at a replica, until the task is aborted.
 async fn present(scene: &ClusterScene, replica: NodeId, epoch: Index) -> JoinHandle<()> {
     let service = Arc::clone(&scene.replica(replica).service);
     let task = tokio::spawn(async move {
         let (key, host) = (master("a"), HOST.parse().ok());
         while service.hold_presence((&key, epoch), host, Instant::now() + WAIT).await.is_ok() {}
     });
-    // The other replicas have heard of it by then.
+    // After this pause the other replicas know of the request.
     sleep(Duration::from_secs(2)).await;
     task
 }

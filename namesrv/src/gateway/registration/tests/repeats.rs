@@ -25,7 +25,7 @@ async fn what_three_replicas_are_told_is_logged_once_and_repeats_are_not_read() 
     assert_eq!(scene.leader().log.last_index(), index, "no log entry");
     assert_eq!(scene.epoch("a"), epoch, "the three connections share one epoch");
     assert!(scene.is_alive("a"), "and yet the lease was renewed");
-    // The one that was written is read once more, to learn what it made of the content.
+    // The registration that was written to the log (at replica 1) is parsed once more, to learn the content digest.
     let counts = |id| scene.replica(id).counts();
     assert_eq!([counts(1), counts(2), counts(3)], [(9, 2), (10, 1), (10, 1)]);
 }
@@ -91,8 +91,8 @@ async fn what_an_operator_changed_does_not_come_back_with_the_next_repeat() {
         }
     }
     assert_eq!(scene.leader().log.last_index(), index, "the repeats have written nothing");
-    // Under another data version the permission stays wiped; a topic that the broker still has, it
-    // may have made again.
+    // With a new data version the permission stays wiped. The deleted topic comes back, because the broker still lists
+    // it and may have created it again.
     let changed = stock.and("V");
     for wire in wires.each() {
         wire.register_ok(&changed).await;
@@ -260,14 +260,14 @@ async fn static_topics_are_stored_and_told() {
     let expected = r#""topicQueueMappingByBroker":{"a":{"bname":"a","currIdMap":{"0":0,"1":1},"dirty":false,"epoch":5,"scope":"__global__","topic":"S","totalQueues":4}}"#;
     let json = || serde_json::to_string(&scene.tables().route("S", false)).expect("JSON");
     assert!(json().contains(expected), "{}", json());
-    // It moves: another data version, as brokers do.
+    // The mapping gets a new epoch. As with real brokers, the data version changes too.
     stock = stock.and("V");
     stock.body.mapping_infos.get_mut("S").expect("there").epoch = 6;
     wires.register_ok(&stock).await;
     assert!(json().contains(r#""epoch":6"#));
     let other = scene.tables().route("U", false).expect("it exists");
     assert!(other.topic_queue_mapping_by_broker.is_empty());
-    // One that is none any more.
+    // The topic is no longer static.
     stock = stock.and("W");
     stock.body.mapping_infos.clear();
     stock.body.topics.insert("S".into(), TopicConfig::default());

@@ -31,7 +31,7 @@ use crate::service::call_handler;
 /// Bytes that a connection holds before its writer waits.
 const PIPE_BYTES: usize = 256 * 1024;
 
-/// The process of a replica that was restarted.
+/// The number that identifies the new process of a restarted replica.
 const RESTARTED: u64 = 2;
 
 /// One replica and its server for brokers.
@@ -50,7 +50,7 @@ pub(super) struct ClusterScene {
     pub(super) hosts: Arc<Hosts>,
 }
 
-/// Where all brokers of these tests come from.
+/// The host from which all brokers of these tests connect.
 pub(super) const HOST: &str = pipes::HOST;
 
 /// What becomes of a connection to a broker's address.
@@ -240,7 +240,7 @@ impl ClusterScene {
         drop(wires);
     }
 
-    /// Nothing happens to broker `a` for a long time.
+    /// Checks that broker `a` is still registered after a minute, and that no broker has expired.
     pub(super) async fn lives_on(&self) {
         sleep(Duration::from_secs(60)).await;
         assert!(self.is_alive("a"));
@@ -286,14 +286,14 @@ impl Wires {
         self.0.values_mut()
     }
 
-    /// Sends a request on each, and waits for no answer.
+    /// Sends a request on each connection, without waiting for the answers.
     pub(super) async fn send(&mut self, command: RemotingCommand) {
         for wire in self.each() {
             wire.send(command.clone()).await;
         }
     }
 
-    /// Asks on one after the other.
+    /// Sends a request on one connection after the other, and expects success on each.
     pub(super) async fn ask_ok(&mut self, command: &RemotingCommand) {
         for wire in self.each() {
             wire.ask_ok(command.clone()).await;

@@ -89,7 +89,7 @@ impl SecuredReplica {
         Self { scene, address, client: Client::new(ClientOptions::default()), stop }
     }
 
-    /// One that takes signatures in plain text.
+    /// A replica that accepts signatures in plain text.
     async fn trusting() -> Self {
         Self::start(PortSecurity::Plain, "127.0.0.0/8").await
     }

@@ -16,7 +16,7 @@ async fn a_recorded_lookup_that_comes_back_as_a_deletion_deletes_nothing_in_plai
     let mut recorded = route("T").with_body("{}");
     SigningKey::new("admin", SECRET).sign(&mut recorded);
     let deletion = RemotingCommand { code: code::DELETE_TOPIC_IN_NAMESRV, ..recorded.clone() };
-    // Behind a load balancer both parts of the way must be trusted.
+    // Behind a load balancer, both the balancer and the client must be in trusted networks.
     let proxy = "PROXY TCP4 192.0.2.1 192.0.2.2 40000 9876\r\n";
     for (network, header) in itertools::iproduct!(["192.0.2.0/24", "127.0.0.0/8"], ["", proxy]) {
         let is_trusted = (network, header) == ("127.0.0.0/8", "");
@@ -30,7 +30,7 @@ async fn a_recorded_lookup_that_comes_back_as_a_deletion_deletes_nothing_in_plai
         let mut frames = tokio_util::codec::Framed::new(stream, FrameCodec::default());
         frames.send(deletion.clone()).await.expect("connected");
         let answer = frames.next().await.expect("an answer").expect("a frame");
-        // Where nobody can listen, nobody can have recorded it.
+        // In a trusted network nobody can have recorded the request, so the deletion is accepted there.
         assert_eq!(replica.has_topic("T"), !is_trusted, "{answer:?}");
         if !is_trusted {
             let words = ["access denied by Signpost", "AccessKey admin", "--trusted-networks"];

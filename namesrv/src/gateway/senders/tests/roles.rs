@@ -33,7 +33,7 @@ async fn each_caller_changes_what_his_role_allows_and_no_more() {
                 ![code::UPDATE_NAMESRV_CONFIG, code::UPDATE_CONTROLLER_CONFIG].contains(&code);
             let expected = is_possible && (allowed || mode != AccessMode::Enforced);
             assert_eq!(is_done, expected, "{mode}: {caller:?} sent {code}: {answer:?}");
-            // Brokers would take an error for "unchanged", and would not register.
+            // Brokers would treat an error as "unchanged", and would not register.
             let is_refused = !expected && code != code::QUERY_DATA_VERSION;
             assert_eq!(answer.code == response::NO_PERMISSION, is_refused, "{answer:?}");
             replica.end().await;
