@@ -1,6 +1,6 @@
 //! `/v1/access`: who may do what, and how that is changed.
 //!
-//! Bodies may hold secrets, also where none belongs, so that refusals repeat nothing of them.
+//! A body may hold a secret, even in a field where none belongs. So a refusal quotes nothing of the body.
 
 use signpost_api as types;
 
@@ -76,7 +76,7 @@ pub(super) async fn refusals(request: CallerRequest) -> HttpResult {
     Ok(request.api.status_answer(refused))
 }
 
-/// `DELETE /v1/access/refusals`: the same, and the members forget these calls.
+/// `DELETE /v1/access/refusals`: answers like [`refusals`], and the members forget these calls.
 pub(super) async fn forget_refusals(mut request: CallerRequest) -> HttpResult {
     let due = request.no_body().await?;
     let refused = request.sender.refused_calls(true, due).await?;

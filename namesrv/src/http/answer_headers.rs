@@ -1,7 +1,7 @@
 //! The `Signpost-*` headers of every answer.
 //!
-//! An answer to a read has ten of them, and most have the same values as in the answer before. So each thread keeps
-//! the headers of its last answer, and changes those that differ.
+//! An answer to a read has up to nine of them, and most have the same values as in the answer before. So each thread
+//! keeps the headers of its last answer, and changes those that differ.
 
 use std::cell::RefCell;
 
@@ -20,7 +20,7 @@ use crate::log::Freshness;
 use crate::reads::Consistency;
 
 const NUMBERS_COUNT: usize = 7;
-/// Those whose values are numbers.
+/// The headers whose values are numbers.
 static NUMBERS: [HeaderName; NUMBERS_COUNT] = [
     HeaderName::from_static(headers::INDEX),
     HeaderName::from_static(headers::TERM),
@@ -99,7 +99,6 @@ impl Default for LastHeaders {
 }
 
 impl LastHeaders {
-    /// Changes them to those of this answer.
     fn update(&mut self, AnswerHeaders { freshness, consistency, modified }: &AnswerHeaders) {
         let numbers = [
             Some(freshness.index),

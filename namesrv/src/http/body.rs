@@ -36,7 +36,7 @@ pub(super) struct LimitedBody<'a> {
     pub(super) headers: &'a HeaderMap,
     pub(super) body: Body,
     pub(super) bytes_max: usize,
-    /// When it must have arrived.
+    /// When the whole body must have arrived.
     pub(super) deadline: Instant,
     pub(super) budget: &'a ConcurrencyLimit,
 }
@@ -93,7 +93,7 @@ impl LimitedBody<'_> {
         Ok(require(text.is_empty() || text == b"{}", "body", "left out: this call takes none")?)
     }
 
-    /// Reads a body as it is.
+    /// Reads the bytes of a body without parsing them.
     pub(super) async fn read(mut self) -> HttpResult<(Bytes, BudgetShare)> {
         let too_large = || {
             let (what, limit) = ("the body, in bytes,".to_owned(), self.bytes_max as u64);
@@ -137,7 +137,7 @@ pub(super) async fn ignore(headers: &HeaderMap, mut body: Body, deadline: Instan
     let _ = tokio::time::timeout_at(deadline, reading).await;
 }
 
-/// How long a body of at most this size may take: five seconds, and one more for each 64 KiB.
+/// How long a body of at most this size may take to arrive: 5 s, and 1 s more for each 64 KiB, up to 65 s in all.
 pub(super) fn timeout(bytes_max: usize) -> Duration {
     Duration::from_secs(5 + bytes_max.div_ceil(64 * 1024).min(60) as u64)
 }
@@ -175,7 +175,7 @@ fn has_overlong_string(json: &[u8]) -> bool {
 /// Where a body that may hold a secret is wrong. serde's messages, and the names of unknown fields, would repeat parts
 /// of the body.
 pub(super) fn locate(_: &[u8], error: &serde_json::Error) -> ServiceError {
-    // This name is one that serde has expected.
+    // This name comes from the expected type, not from the body, so it is safe to show.
     if let Some(name) = absent_or_doubled(&error.to_string()) {
         return ServiceError::invalid(name, "given once");
     }
@@ -235,7 +235,7 @@ mod tests {
         Ok(body.json::<PutKv>(locate).await.map_err(|error| error.problem().status)?.1)
     }
 
-    /// A body that announces or does not announce its size, and sends this much of it.
+    /// Uploads a body of `sent` bytes. `declared` is its `Content-Length`, if it has one.
     async fn upload(budget: &ConcurrencyLimit, declared: Option<u64>, sent: usize) -> Uploaded {
         let filled = format!(r#"{{"value":"{}"}}"#, "v".repeat(sent.saturating_sub(12)));
         let chunks = filled.as_bytes().chunks(16 * 1024).map(Bytes::copy_from_slice);

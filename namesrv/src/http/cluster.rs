@@ -93,7 +93,7 @@ pub(super) async fn alarms(request: CallerRequest) -> HttpResult {
     Ok(request.api.status_answer(types::Alarms { alarms }))
 }
 
-/// `POST /v1/alarms/{kind}/release`: an operator confirms an alarm; that of the mass-expiry brake also releases the
+/// `POST /v1/alarms/{kind}/release`: an operator confirms an alarm. Confirming the mass-expiry alarm also releases the
 /// brake.
 pub(super) async fn release(mut request: CallerRequest<String>) -> HttpResult {
     names::broker_or_cluster("kind", &request.path)?;

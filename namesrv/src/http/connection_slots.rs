@@ -13,8 +13,8 @@ use tokio::time::timeout;
 /// Connections that are accepted when all slots are taken.
 const EXTRA: usize = 64;
 
-/// How many of their requests may wait for a slot, and how many may be heartbeats. The rest is kept for health checks
-/// and operators.
+/// How many of the [`EXTRA`] connections may wait for a regular slot, and how many may carry heartbeats. The rest is kept
+/// for health checks and operators.
 const WAITING: usize = EXTRA / 2;
 const HEARTBEATS: usize = EXTRA / 4;
 
@@ -81,7 +81,7 @@ impl ConnectionSlots {
 }
 
 impl ConnectionSlot {
-    /// Whether it is beyond the limit.
+    /// Whether this connection is beyond the limit of regular slots.
     pub(super) fn is_extra(&self) -> bool {
         self.is_extra.load(Ordering::Relaxed)
     }

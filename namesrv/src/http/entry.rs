@@ -294,7 +294,7 @@ mod tests {
             (AccessMode::Open, true, 0),
             (AccessMode::Observe, false, 0),
             (AccessMode::Enforced, true, 0),
-            // Three headers are right and prove nothing. One query cannot be decoded.
+            // Three paths take the shortcut. One query cannot be decoded. Three of `HEADERS` are valid but prove nothing.
             (AccessMode::Enforced, false, 3 * (QUERIES.len() - 1) * 3),
         ] {
             scene.set_mode(mode, anonymous_reads).await;

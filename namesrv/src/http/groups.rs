@@ -89,7 +89,7 @@ const WAIT_MAX: Duration = Duration::from_secs(1);
 
 type MemberRequest = CallerRequest<BrokerPath>;
 
-/// `POST /v1/brokers/{cluster}/{name}/{id}/join`: a broker takes its place in its group. With the id 0 it gets one.
+/// `POST /v1/brokers/{cluster}/{name}/{id}/join`: a broker joins its group. If it sends the id 0, it is given an id.
 pub(super) async fn join(mut request: MemberRequest) -> HttpResult {
     let mut key = key_of(&request, 0)?;
     let (types::Join { log, store, starting }, due) = request.json().await?;

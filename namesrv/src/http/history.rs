@@ -15,7 +15,7 @@ use crate::history::{self, Filter};
 /// How many events an answer has unless the caller says otherwise, and at most.
 const LIMIT: u64 = 100;
 const LIMIT_MAX: u64 = 1_000;
-/// A call that waits looks at most this often, however many writes there are.
+/// A call with `wait` checks for new events at most this often, however many writes there are.
 const LOOK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// `GET /v1/history`: the last changes, or with `after` the next ones. With `wait` it is answered when there are any.

@@ -41,7 +41,7 @@ pub(super) async fn get(request: ApiRequest<KvPath>) -> HttpResult {
     Ok(headers.json(types::Kv { value: row.value.to_string(), modified: row.modified }))
 }
 
-/// `PUT /v1/kv/{namespace}/{key}`: sets a value; with `if_index` only if its `modified` is that.
+/// `PUT /v1/kv/{namespace}/{key}`: sets a value; with `if_index` only if the key's `modified` equals that index.
 pub(super) async fn put(mut request: CallerRequest<KvPath>) -> HttpResult {
     let (namespace, key) = names_of(&request)?;
     let if_index = request.query(&["if_index"])?.number("if_index")?;

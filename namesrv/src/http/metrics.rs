@@ -38,8 +38,8 @@ pub(super) struct Metrics {
     in_flight: Gauge,
 }
 
-/// The metrics of a route's successful reads. They are kept here because a family has to look up each metric by its
-/// labels.
+/// A route's counter of successful reads, and its histogram of all requests. They are kept here because a family has to
+/// look up each metric by its labels.
 struct RouteMetrics {
     pattern: &'static str,
     reads: OnceLock<Counter>,
@@ -101,7 +101,7 @@ impl Metrics {
     }
 }
 
-/// Callers can make up methods, too. Only the usual ones become labels.
+/// Callers can send any method, so only the usual ones become labels.
 fn label_of(method: &Method) -> &'static str {
     let known = ["GET", "PUT", "POST", "DELETE", "PATCH", "HEAD"];
     known.into_iter().find(|known| *known == method.as_str()).unwrap_or("other")

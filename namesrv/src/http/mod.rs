@@ -131,7 +131,7 @@ fn endpoint_table() -> Vec<Endpoint> {
     ]
 }
 
-/// A row of that table: one method of a path.
+/// A row of [`endpoint_table`]: one method of a path.
 struct Endpoint {
     method: Method,
     path: &'static str,

@@ -53,8 +53,8 @@ pub(super) fn registered(field: impl Display, name: &str) -> Checked {
     require_text(field, name, REGISTERED_BYTES_MAX)
 }
 
-/// A topic, namespace or key that is to be deleted. It may hold control characters, because requests 217 and 100 on
-/// port 9876 accept them.
+/// A topic, namespace or key that is to be deleted. It may hold control characters, because REGISTER_TOPIC_IN_NAMESRV
+/// and PUT_KV_CONFIG of RocketMQ's protocol accept them.
 pub(super) fn to_delete(field: &str, name: &str) -> Checked {
     check_length(field, name, REGISTERED_BYTES_MAX)
 }
@@ -146,7 +146,7 @@ impl<'q> Query<'q> {
     }
 }
 
-/// A whole number below 2^53. It consists of digits only, for `+1` and ` 1` are typing errors.
+/// A whole number below 2^53. It consists of digits only, because `+1` and ` 1` are typing errors.
 pub(super) fn number(field: &str, text: &str) -> Checked<u64> {
     let digits_only = text.bytes().all(|byte| byte.is_ascii_digit());
     match text.parse::<u64>() {

@@ -152,7 +152,7 @@ fn explained(bytes: &[u8]) -> Option<Vec<u8>> {
     Some([head.as_bytes(), date, &body].concat())
 }
 
-/// How hyper begins such an answer. The date follows.
+/// The start of hyper's answer to a request that it cannot parse. The `date` header follows.
 fn head_start(status_line: &str, body_bytes: usize) -> String {
     format!("HTTP/1.1 {status_line}\r\nconnection: close\r\ncontent-length: {body_bytes}\r\n")
 }

@@ -38,10 +38,10 @@ pub(super) async fn ready(mut request: ApiRequest) -> HttpResult {
         reasons.push(error.to_string());
     }
     let ok = reasons.is_empty();
-    // These are no reason to send requests elsewhere: the replica answers local reads, and the others are no better.
+    // The following warnings leave the replica ready: it answers local reads, and the other replicas are no better.
     reasons.extend(status.peers_warning());
     reasons.extend(status.trouble.map(|trouble| trouble.to_string()));
-    // Nor are these. `signpost cluster status` shows them to operators.
+    // Its own problems leave it ready too. `signpost cluster status` shows them to operators.
     reasons.extend(api.service.alarms.own_problems());
     Ok(answer(ok, reasons))
 }

@@ -147,8 +147,8 @@ fn title(status: u16) -> &'static str {
 /// The maximum number of bytes of a caller's string that are shown.
 const EXCERPT_BYTES_MAX: usize = 256;
 
-/// The maximum number of bytes of a sentence with such strings in it. Some sentences name several replicas before they
-/// say what to do.
+/// The maximum number of bytes of a problem's detail, which may quote a caller's strings. Some details name several
+/// replicas before they say what to do.
 const DETAIL_BYTES_MAX: usize = 1024;
 
 /// Shows at most [`EXCERPT_BYTES_MAX`] bytes of a string. Everything but printable ASCII is escaped, so that nobody can

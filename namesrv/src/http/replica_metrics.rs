@@ -70,7 +70,7 @@ impl ReplicaMetrics {
         out.family("peer_round_trip_seconds", help, round_trips)
     }
 
-    /// The tables, and what keeps them.
+    /// The sizes of the tables, and the state of leases, reads and writes.
     fn tables(&self, out: &mut MetricsWriter<'_>) -> fmt::Result {
         let view = self.service.reads().view_unchecked();
         let freshness = self.service.rounds.freshness(view.applied);

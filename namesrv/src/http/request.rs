@@ -243,7 +243,7 @@ pub(super) trait RequestSender: Sized + Send + 'static {
     fn admit(head: &RequestHead<'_>, need: &Need<'_>) -> Checked<Self>;
 }
 
-/// Admits requests that are not forwarded. While access is open, this costs one look at the mode.
+/// Admits requests that are not forwarded. In open mode, most of them cost only a read of the mode.
 impl RequestSender for () {
     fn admit(head: &RequestHead<'_>, need: &Need<'_>) -> Checked {
         let access = &head.api.service.access;

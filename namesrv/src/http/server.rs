@@ -37,8 +37,8 @@ pub struct ServeLimits {
     /// those of health checks and operators, and the heartbeats of leases.
     #[default(signpost_options::defaults::<Limits>().connections)]
     pub connections_max: usize,
-    /// How long a request's head may take to arrive, and how long a connection may be idle. It is closed after this
-    /// time to twice this time.
+    /// How long a request's head may take to arrive, and how long a connection may be idle. The connection is closed
+    /// after at least this time, and at most twice this time.
     #[default(30_000)]
     pub header_read_ms: u64,
     /// How long requests in flight may continue after the shutdown has begun.
@@ -205,7 +205,7 @@ impl ServedConnection {
 pub(super) struct ClientConnection {
     /// The address at its other end. `None` means that the request did not come from a listener, as in tests.
     pub(super) peer: Option<SocketAddr>,
-    /// This is known once a request has arrived.
+    /// Whether the connection is encrypted, and the names in the client's certificate. Known once a request has arrived.
     pub(super) tls: TlsPeer,
     /// Whether its port refuses plain text, except for the paths that anyone may call.
     port_needs_tls: bool,
@@ -213,7 +213,7 @@ pub(super) struct ClientConnection {
     heartbeat_id: OnceLock<u64>,
 }
 
-/// The connections to 9876 have the numbers below this one.
+/// The next number of an HTTP connection at the controller. Connections of RocketMQ's protocol have those below 2^63.
 static NEXT_HEARTBEAT_ID: AtomicU64 = AtomicU64::new(1 << 63);
 
 impl ClientConnection {

@@ -9,14 +9,14 @@ use signpost_api::Secret;
 use subtle::ConstantTimeEq;
 use uuid::Uuid;
 
-/// Its file in the data directory.
+/// The name of the admin token's file in the data directory.
 pub const ADMIN_TOKEN_FILE: &str = "admin-token";
 
-/// No more of a token file is read.
+/// At most this many bytes of a token file are read.
 const TOKEN_BYTES_MAX: u64 = 4096;
 const TOKEN_BYTES_MIN: usize = 16;
 
-/// The secret for calls that change members, leadership, snapshots and alarms. Logs never show it.
+/// The secret that makes a caller this replica's operator, who may make every call. Logs never show it.
 #[derive(Debug, Clone)]
 pub struct AdminToken(Secret);
 
@@ -36,7 +36,7 @@ impl AdminToken {
         self.0.reveal()
     }
 
-    /// Whether a caller has shown it. This takes the same time for every wrong token.
+    /// Whether `shown` is this token. The comparison takes the same time for every wrong token of the same length.
     pub(super) fn equals(&self, shown: &str) -> bool {
         shown.as_bytes().ct_eq(self.secret().as_bytes()).into()
     }

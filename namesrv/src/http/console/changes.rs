@@ -15,7 +15,8 @@ use super::page_request::PageRequest;
 
 /// The shortest time between two events, however many writes there are.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
-/// The longest. Leases, alarms and other replicas change without a log entry, and a silent connection would be closed.
+/// The longest time between two events. Leases, alarms and other replicas change without a log entry, and a silent
+/// connection would be closed.
 const QUIET_MAX: Duration = Duration::from_secs(3);
 
 /// What an event is about: the log index, the term and the leader.

@@ -28,7 +28,7 @@ pub(super) fn protect(headers: &mut HeaderMap) {
 }
 
 /// Refuses a host name that is not known to be ours. Whoever owns a name can point it at a replica, and browsers would
-/// then take those pages and ours for one site (DNS rebinding).
+/// then treat that owner's pages and ours as one site (DNS rebinding).
 pub(super) fn check_host(request: &PageRequest) -> PageResult<()> {
     let host =
         header_text(&request.head.headers, header::HOST).and_then(host_of).unwrap_or_default();
@@ -47,7 +47,7 @@ pub(super) fn check_host(request: &PageRequest) -> PageResult<()> {
     ))
 }
 
-/// Refuses a form that was not sent by one of our pages. Cookies do not tell the ports of a host apart, but this does.
+/// Refuses a form that was not sent by one of our pages. Unlike cookies, `Origin` distinguishes the ports of a host.
 pub(super) fn check_origin(headers: &HeaderMap) -> PageResult<()> {
     let origin = header_text(headers, header::ORIGIN).and_then(|origin| origin.split_once("://"));
     let host = header_text(headers, header::HOST);
@@ -67,7 +67,7 @@ pub(super) fn is_over_tls(request: &PageRequest) -> bool {
         || origin.is_some_and(|origin| origin.starts_with("https://"))
 }
 
-/// The host of `host:port`, in small letters.
+/// The host of `host:port`, in lower case.
 fn host_of(address: &str) -> Option<String> {
     let authority = address.parse::<Authority>().ok().filter(|_| !address.contains('@'))?;
     Some(authority.host().to_ascii_lowercase()).filter(|host| !host.is_empty())

@@ -24,12 +24,12 @@ pub(super) struct Page {
 }
 
 impl Page {
-    /// A page that follows the changes.
+    /// A page that refreshes itself when the cluster changes.
     pub(super) fn live(section: Section, title: impl Into<String>, body: Markup) -> Self {
         Self { section: Some(section), ..Self::still(title, body) }
     }
 
-    /// A page that stays as it is.
+    /// A page that does not refresh itself.
     pub(super) fn still(title: impl Into<String>, body: Markup) -> Self {
         Self { title: title.into(), body, section: None, status: StatusCode::OK }
     }
@@ -162,7 +162,7 @@ impl From<HttpError> for PageError {
     fn from(error: HttpError) -> Self {
         let problem = error.problem();
         let status = StatusCode::from_u16(problem.status).unwrap_or(StatusCode::BAD_REQUEST);
-        // The problem's own detail has letters beyond ASCII escaped, for terminals.
+        // `problem.detail` is not used, because it escapes non-ASCII characters for terminals.
         Self { status, title: problem.title, detail: error.to_string() }
     }
 }

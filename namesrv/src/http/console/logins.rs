@@ -29,7 +29,7 @@ pub(super) const LOGINS_OF_TOKEN_MAX: usize = 32;
 /// One browser that has shown a token.
 pub(super) struct Login {
     pub(super) identity: Identity,
-    /// Its forms carry this, which other sites cannot read.
+    /// Sent with each form of this login. Other sites cannot read it.
     pub(super) csrf_token: String,
     /// The hash of its cookie.
     key: [u8; 32],
@@ -52,7 +52,7 @@ impl Login {
         std::mem::replace(&mut self.notice.lock(), notice)
     }
 
-    /// Whether its time is not over, and its token has not been revoked.
+    /// Whether the login has not expired, and its token has not been revoked.
     fn is_valid(&self, api: &ApiState) -> bool {
         let holder =
             || api.service.reads().view_unchecked().tables.access().holder_of_token(&self.token);
@@ -130,7 +130,7 @@ fn cookie_name(api: &ApiState, is_over_tls: bool) -> String {
     format!("{}signpost-{}", if is_over_tls { "__Host-" } else { "" }, api.service.config.node_id)
 }
 
-/// The form. `problem` says why the last attempt has failed.
+/// The login form. `problem` says why the last attempt has failed.
 pub(super) fn form(request: &PageRequest, problem: Option<&str>) -> Page {
     let replica = request.api.service.config.node_id;
     let body = html! {

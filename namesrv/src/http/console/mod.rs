@@ -2,7 +2,7 @@
 //!
 //! | module | holds |
 //! | --- | --- |
-//! | this file | the paths, **the call whose role each one needs**, and the way of a request |
+//! | this file | the paths, **the call whose role each one needs**, and the steps that serve a request |
 //! | `page_request` | who asks for a page, and what the request says |
 //! | `guards` | what keeps other sites out: the checks of `Host` and `Origin`, and the headers of answers |
 //! | `logins` | who is logged in; the pages to log in and out |
@@ -63,7 +63,7 @@ enum Target {
     Changes,
     Login,
     Logout,
-    /// A file of the program: its content type and its text.
+    /// A file that is embedded in the program: its content type and its text.
     Asset(&'static str, &'static str),
 }
 
@@ -116,7 +116,7 @@ struct Console {
 }
 
 impl Console {
-    /// The role that a call of the API needs. One that the API does not have needs the highest.
+    /// The role that a call of the API needs. An unknown call needs the highest role.
     fn role_of(&self, call: &str) -> CallRole {
         self.roles.get(call).copied().unwrap_or(CallRole::AdminAlways)
     }

@@ -37,7 +37,7 @@ pub(super) struct PageRequest {
     pub(super) head: Parts,
     pub(super) connection: Arc<ClientConnection>,
     pub(super) login: Option<Arc<Login>>,
-    /// Who is logged in. Without a login it is whom the API would see: the holder of a token or a certificate.
+    /// Who is logged in. Without a login, the visitor is identified as by the API: by a token or a certificate.
     pub(super) identity: Identity,
     /// The form of a `POST`, else the query.
     pub(super) fields: Fields,
@@ -85,7 +85,7 @@ impl PageRequest {
         self.api.service.admit(self.identity.clone(), &need, self.connection.host(), call)
     }
 
-    /// Whether the API would answer this call of the visitor. Pages ask before they show its data beside their own.
+    /// Whether the visitor may make this call of the API. A page checks this before it includes the data of that call.
     pub(super) fn may(&self, call: &str) -> bool {
         self.api.service.access.allows(&self.identity, &self.console.role_of(call).need(None))
     }
@@ -95,7 +95,7 @@ impl PageRequest {
         Instant::now() + PATIENCE.max(self.api.service.config.timings.election_timeout_max)
     }
 
-    /// The tables with all that was acknowledged. Without a quorum they are this replica's, and come with a warning.
+    /// The tables with every acknowledged write. Without a quorum: this replica's own tables, and a warning to show.
     pub(super) async fn tables(&self) -> Result<(Arc<View>, Markup), ServiceError> {
         let reads = self.api.service.reads();
         if self.api.service.status().leader.is_some()

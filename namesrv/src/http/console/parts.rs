@@ -88,8 +88,8 @@ pub(super) fn permission(perm: u32) -> &'static str {
     }
 }
 
-/// A table. Headings that begin with `#` are those of numbers. On a narrow screen it scrolls by itself, which the
-/// keyboard can do only if it takes the focus.
+/// A table. A heading that begins with `#` marks a column of numbers. On a narrow screen the table scrolls separately
+/// from the page. It can take the focus, so that it can be scrolled with the keyboard.
 pub(super) fn table(label: &str, headings: &[&str], rows: Markup) -> Markup {
     html! {
         div.scroll role="region" aria-label=(label) tabindex="0" {
@@ -121,7 +121,7 @@ pub(super) fn search(label: &str, fields: &Fields, more: Markup) -> Markup {
     }
 }
 
-/// Whether a name has the text that is searched for. Capital letters of ASCII count as small ones.
+/// Whether a name contains the text that is searched for, ignoring ASCII case.
 pub(super) fn is_found(name: &str, wanted: &str) -> bool {
     let (name, wanted) = (name.as_bytes(), wanted.trim().as_bytes());
     wanted.is_empty() || name.windows(wanted.len()).any(|part| part.eq_ignore_ascii_case(wanted))
@@ -175,7 +175,7 @@ impl<T> Paged<T> {
     }
 }
 
-/// A bar beside a number. Screen readers skip it, for they read the number.
+/// A bar beside a number. Screen readers skip it, because they read the number.
 pub(super) fn bar(value: u64, of: u64, class: &str) -> Markup {
     let percent = (value as f64 / of.max(1) as f64 * 100.0).min(100.0);
     html! {
@@ -186,7 +186,7 @@ pub(super) fn bar(value: u64, of: u64, class: &str) -> Markup {
     }
 }
 
-/// A column for each value. Its text is outside of the picture, so that it keeps its size on a telephone.
+/// A chart with a column for each value. Its captions are outside the SVG, so that they keep their size on a phone.
 pub(super) fn columns(label: &str, values: &[usize]) -> Markup {
     let highest = values.iter().copied().max().unwrap_or(0).max(1);
     html! {

@@ -6,7 +6,7 @@
 //!                        └──────────────────────────────────┘
 //! ```
 //!
-//! A preview warns, and the name service decides. `plans` makes the plans.
+//! A preview only warns of problems: the name service decides whether a change is allowed. `plans` builds the plans.
 
 mod plans;
 
@@ -25,7 +25,7 @@ use crate::errors::ServiceError;
 use crate::routes::RouteTables;
 use crate::service::AdmittedCaller;
 
-/// How many of the brokers that do not have a change are named.
+/// A notice names at most this many of the brokers that a change has not reached.
 const MISSING_SHOWN: usize = 20;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,12 +38,12 @@ pub(super) enum ConsoleAction {
     Transfer,
 }
 
-/// What an action would do as things stand.
+/// What an action would do in the current state.
 struct Plan {
     call: ServiceCall,
     /// What will change. It must not have times in it, because it is compared when the visitor confirms it.
     preview: Markup,
-    /// What is shown below it and not compared, because it may change all the time.
+    /// Text below the preview. It is not compared, because it may change all the time.
     background: Option<String>,
 }
 
@@ -97,7 +97,7 @@ impl ConsoleAction {
         }
     }
 
-    /// Shows its form and its preview, or does it.
+    /// Shows the form and the preview of this action, or carries the action out once it is confirmed.
     pub(super) async fn serve(
         self,
         request: &PageRequest,
@@ -176,14 +176,14 @@ impl ConsoleAction {
 }
 
 impl Plan {
-    /// Differs if the call or its preview does.
+    /// A hash of the call and its preview.
     fn fingerprint(&self) -> String {
         format!("{:032x}", xxh3_128(format!("{:?}{}", self.call, self.preview.0).as_bytes()))
     }
 }
 
 impl ServiceCall {
-    /// Makes the call. Returns what the visitor is told, and where, unless that is the action's own section.
+    /// Makes the call. Returns the notice for the visitor and the page that shows it. `None` means the action's section.
     async fn make(
         &self,
         caller: &AdmittedCaller,

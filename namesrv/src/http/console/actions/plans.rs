@@ -124,7 +124,7 @@ pub(super) fn put_topic(fields: &Fields, tables: &RouteTables) -> Checked<Plan> 
     Ok(Plan { call, preview, background: None })
 }
 
-/// The broker names that the form means.
+/// The brokers that the form selects: by cluster or by name. Otherwise the topic's own brokers, or all for a new topic.
 fn brokers<'a>(
     fields: &'a Fields,
     tables: &'a RouteTables,

@@ -112,13 +112,13 @@ fn problems(
     problems
 }
 
-/// How many log entries it has applied less than the replica that is furthest.
+/// How many log entries this replica is behind the replica that has applied the most.
 fn lag(state: &ReplicaState, states: &States) -> u64 {
     let furthest = states.iter().flatten().map(|other| other.applied).max();
     furthest.unwrap_or(0).saturating_sub(state.applied)
 }
 
-/// Whether all replicas at its index have its digest. `None` means that no other one is at its index.
+/// Whether all replicas at the index of `state` have the same digest. `None` means that no other one is at that index.
 fn digests_agree(state: &ReplicaState, states: &States) -> Option<bool> {
     let level = || states.iter().flatten().filter(|other| other.applied == state.applied);
     (level().count() > 1).then(|| level().all(|other| other.digest == state.digest))

@@ -13,7 +13,7 @@ use super::Section;
 use crate::http::names;
 use crate::routes::{Name, RouteTables, RouteView};
 
-/// A search among more topics leaves the runtime's threads to others.
+/// A search among more topics than this runs as blocking work, so that it does not delay other tasks.
 const MANY_TOPICS: usize = 5_000;
 
 pub(super) async fn list(request: &PageRequest) -> PageResult {
@@ -62,7 +62,7 @@ fn row(request: &PageRequest, tables: &RouteTables, topic: &str) -> Markup {
 
 pub(super) async fn one(request: &PageRequest) -> PageResult {
     let topic = request.fields.text("topic");
-    // A topic is deleted from this page, so it takes the same names.
+    // This page has the button that deletes a topic, so it accepts every name that can be deleted.
     names::to_delete("topic", topic)?;
     let (view, warning) = request.tables().await?;
     let route = view.tables.route(topic, request.api.service.config.order_message_enable);

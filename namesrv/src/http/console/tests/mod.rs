@@ -145,7 +145,7 @@ impl Browser {
         Self(vec![("accept", "text/html,*/*".into()), ("host", HOST.into()), ("origin", origin)])
     }
 
-    /// With another value of this header. An empty one leaves it out.
+    /// A copy with another value of this header. An empty value removes the header.
     fn with(&self, name: &'static str, value: &str) -> Self {
         let others = self.0.iter().filter(|(other, _)| *other != name).cloned();
         Self(others.chain((!value.is_empty()).then(|| (name, value.to_owned()))).collect())

@@ -1,4 +1,4 @@
-//! The console refuses whom the API refuses.
+//! The console refuses the same callers as the API.
 
 use super::*;
 use crate::http::calls;
