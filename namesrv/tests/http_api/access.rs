@@ -192,7 +192,7 @@ async fn a_new_replica_judges_nobody_by_the_beginning_of_its_log() {
     assert_eq!(api.get("/livez").await.status, 200);
     assert_eq!(api.get_within(50, "/v1/routes/T?consistency=local").await.status, 503);
 
-    // By what the replica has now, everybody may read. The rest of its log forbids that.
+    // The entries that the replica has now let everybody read. The rest of its log forbids that.
     let arrives = async {
         tokio::time::sleep(Duration::from_millis(100)).await;
         let (mode, anonymous_reads) = (Some(AccessMode::Enforced), Some(false));

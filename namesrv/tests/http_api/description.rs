@@ -1,4 +1,4 @@
-//! Holds requests and answers against `api/openapi.json`. The fixture does so with each one that a test sends.
+//! Checks requests and answers against `api/openapi.json`. The fixture does so for each request that a test sends.
 
 use std::collections::HashMap;
 use std::sync::LazyLock;
@@ -12,7 +12,7 @@ use crate::fixture::Reply;
 
 pub(crate) static DESCRIPTION: LazyLock<Description> = LazyLock::new(Description::read);
 
-/// Headers that HTTP itself asks for.
+/// Standard HTTP headers, which the description need not list.
 const OF_HTTP: [&str; 3] = ["content-type", "content-length", "allow"];
 
 pub(crate) struct Description {
@@ -33,7 +33,7 @@ pub(crate) struct Operation {
 impl Description {
     fn read() -> Self {
         let document: Value = serde_json::from_str(signpost_api::OPENAPI).expect("JSON");
-        // Clients must expect that answers grow. Here a field that is not described is a mistake.
+        // The schemas allow unknown fields, because answers may gain some. In these tests an undescribed field is an error.
         let mut named = document["components"]["schemas"].clone();
         let objects = named.as_object_mut().expect("schemas").values_mut();
         for schema in objects.filter(|schema| schema["properties"].is_object()) {

@@ -73,14 +73,14 @@ impl TestApi {
         Self { log, service, router }
     }
 
-    /// One where master `broker-a` of cluster C is registered with these topics.
+    /// A replica where master `broker-a` of cluster C is registered with these topics.
     pub(crate) async fn with_broker(topics: &[&str]) -> Self {
         let api = Self::start();
         api.register("broker-a", topics).await;
         api
     }
 
-    /// One that is alone in its cluster, and knows a credential for each role. `broker-a` has topic `T`.
+    /// A replica that is alone in its cluster, and knows a credential for each role. `broker-a` has topic `T`.
     pub(crate) async fn secured() -> Self {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let file = dir.path().join("secrets.key");
@@ -153,7 +153,7 @@ impl TestApi {
         self.request(&format!("DELETE {uri}")).send().await
     }
 
-    /// Registers master `name` of cluster C with these topics; answers its epoch.
+    /// Registers master `name` of cluster C with these topics, and returns its epoch.
     pub(crate) async fn register(&self, name: &str, topics: &[&str]) -> u64 {
         let topics: Value = topics.iter().map(|topic| (*topic, json!({}))).collect();
         let address = format!("{name}:10911");
@@ -214,7 +214,7 @@ impl Ask<'_> {
 }
 
 impl Reply {
-    /// What every answer carries, errors too.
+    /// Checks the headers that every answer must have, and the body of an error.
     fn check(&self) {
         for name in [headers::INDEX, headers::TERM, headers::NODE] {
             assert!(self.number(name).is_some(), "{name} is missing: {self:?}");

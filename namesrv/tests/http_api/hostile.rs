@@ -281,7 +281,7 @@ async fn bodies_beyond_their_limit() {
     let value = format!(r#"{{"value":"{}"}}"#, "x".repeat(1_001));
     assert_eq!(api.put("/v1/kv/N/K", &value).await.status, 413);
     let put = format!("PUT {BROKER}");
-    // Neither is believed when it does not say its size, or lies.
+    // The limit also holds if `content-length` is missing or wrong.
     for (declared, actual) in [(None, 10_001), (Some("5"), 10_001), (Some("99999999999"), 10)] {
         let chunks = [padded(actual), padded(actual)].map(Ok::<_, std::io::Error>);
         let body = Body::from_stream(futures_util::stream::iter(chunks));
@@ -349,7 +349,7 @@ async fn a_request_is_one_line_however_long_or_odd() {
 
 const ODD_TOPICS: [&str; 6] = ["shop.orders", "订单", "a/b", "a b", "a,b", "\"quoted\""];
 
-/// The protocol of 9876 takes names that nobody could make over HTTP. Whatever is listed can be read and deleted.
+/// RocketMQ's protocol accepts names that cannot be created over HTTP. Whatever is listed can be read and deleted.
 #[tokio::test(start_paused = true)]
 async fn what_is_listed_can_be_read_and_deleted() {
     let api = TestApi::start();

@@ -23,7 +23,7 @@ async fn the_status_is_this_replicas_own_view() {
     assert_eq!(status["members"][2], member);
 }
 
-/// Every call that needs the token.
+/// Some of the calls that need an administrator in every mode. `roles.rs` tests all of them.
 const ADMIN_CALLS: [&str; 6] = [
     r#"POST /v1/cluster/members {"id":4,"peer":"peer-4:7876"}"#,
     "POST /v1/cluster/members/4/promote",

@@ -13,7 +13,7 @@ use crate::fixture::{BROKER, TestApi};
 
 const BODY: &str = r#"{"incarnation":7,"seq":1,"address":"a:1"}"#;
 
-/// Every call that needs the tables or the leader.
+/// The main calls about routes, brokers, topics and KV values. Each needs the tables or the leader.
 const CALLS: [&str; 17] = [
     "GET /v1/routes/A",
     "GET /v1/routes/A?consistency=local",

@@ -22,7 +22,7 @@ async fn in_mode(mode: &str, anonymous_reads: bool) -> TestApi {
     api
 }
 
-/// `sender` is the name of a credential, or one of those that have none.
+/// `sender` is one of [`SENDERS`].
 async fn send(api: &TestApi, sender: &str, example: &Example) -> Reply {
     match sender {
         "anonymous" => example.ask(api).send().await,
@@ -83,7 +83,7 @@ async fn each_call_needs_its_role_in_every_mode() {
     }
 }
 
-/// So the refusals of the other test are not due to wrong requests.
+/// This shows that the refusals in the test above are not caused by invalid requests.
 #[tokio::test(start_paused = true)]
 async fn each_call_succeeds_for_an_administrator() {
     for (method, path, _) in calls() {

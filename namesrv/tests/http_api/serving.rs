@@ -1,4 +1,4 @@
-//! A real listener: what it lets in, what it cuts, and how it ends.
+//! A real listener: which connections it accepts, which it closes, and how it shuts down.
 
 use std::time::Duration;
 
@@ -187,7 +187,7 @@ async fn garbage_ends_its_connection_and_nothing_else() {
         "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n",
     ] {
         let mut stream = served.dial().await;
-        // It may be cut before all has been sent.
+        // The server may close the connection before all has been sent.
         let _ = stream.write_all(garbage.as_bytes()).await;
         let heard = hear_all(&mut stream).await;
         assert!(!heard.contains("HTTP/1.1 2"), "{garbage:.40}: {heard}");

@@ -8,7 +8,7 @@ use tokio::net::TcpStream;
 use crate::fixture::{TestApi, token_of};
 use crate::serving::{Served, hear_all, send, serving_api};
 
-/// It takes no body, and everybody sees what it has done.
+/// A write that takes no body, and whose effect anybody can read in the routes.
 const UNREGISTER: &str = "DELETE /v1/brokers/C/broker-a/0";
 
 async fn connect(served: &Served, keys: TlsKeys) -> TlsStream<TcpStream> {

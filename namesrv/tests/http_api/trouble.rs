@@ -1,5 +1,5 @@
-//! A lost quorum and a slow network: said by `/readyz`, the alarms and the metrics, and no reason to send local reads
-//! elsewhere.
+//! `/readyz`, the alarms and the metrics report a lost quorum and a slow network. The replica stays ready, because it
+//! can still answer local reads.
 
 use std::time::Duration;
 
@@ -49,7 +49,7 @@ async fn a_slow_network_is_told_with_settings_that_fit() {
     assert_eq!(api.metric(r#"signpost_peer_round_trip_seconds{peer="3"}"#).await, "-1.0");
 }
 
-/// It may have been deposed without knowing, and its successor may have expired the broker.
+/// Such a leader may have been deposed without knowing, and its successor may have expired the broker.
 #[tokio::test(start_paused = true)]
 async fn a_leader_that_no_quorum_confirms_acknowledges_no_heartbeat() {
     let api = TestApi::start();

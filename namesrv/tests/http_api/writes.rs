@@ -57,7 +57,7 @@ async fn topics_are_made_on_known_brokers_and_deleted_everywhere() {
     let body = r#"{"brokers":{"broker-a":{"readQueueNums":2,"writeQueueNums":3}}}"#;
     let made = api.put("/v1/topics/New", body).await;
     assert_eq!(made.json()["index"], json!(made.index()));
-    // Its address is a name, so that no replica may call it.
+    // The broker's address has a host name, so no replica may call it.
     assert_eq!(made.json()["missingBrokers"][0]["broker"], json!("broker-a"));
     let queues = &api.get("/v1/routes/New").await.json()["queueDatas"][0];
     assert_eq!((&queues["readQueueNums"], &queues["writeQueueNums"]), (&json!(2), &json!(3)));

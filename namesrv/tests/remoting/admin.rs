@@ -1,4 +1,4 @@
-//! 205, 216, 217, 318, 319, 327.
+//! Requests that change topics and write permissions (205, 216, 217, 327), and requests for the settings (318, 319).
 
 use serde_json::json;
 use signpost_namesrv::fake_log::{put_kv, queues};

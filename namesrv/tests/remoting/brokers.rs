@@ -1,5 +1,5 @@
-//! 103 and 322: registrations of stock brokers in every shape. Repeats, epochs and ends of registrations are tested in
-//! `src/gateway/registration/tests`.
+//! Registrations of stock brokers in every encoding (103), and queries of the data version (322). Repeats, epochs and
+//! ends of registrations are tested in `src/gateway/registration/tests`.
 
 use std::io::Write as _;
 
@@ -121,7 +121,7 @@ async fn a_member_of_a_dledger_group_without_a_leader_is_known_and_serves_nobody
     let members = replica.ask(request(901, &[("clusterName", "C"), ("brokerName", "a")])).await;
     assert!(text(&members).contains(r#"{-1:"a:10911"}"#), "{}", text(&members));
     assert_eq!(replica.ask(look_up("T")).await.code, 17);
-    // Its leader is elected.
+    // The broker is elected leader of its group.
     assert_eq!(peer.ask(stock().and("V").registration()).await.code, 0);
     let route = replica.route("T").await;
     assert_eq!(route["brokerDatas"][0]["brokerAddrs"], serde_json::json!({"0": "a:10911"}));

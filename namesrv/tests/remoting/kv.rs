@@ -1,4 +1,4 @@
-//! 100, 101, 102, 219.
+//! The KV configuration: put (100), get (101), delete (102), and the list of a namespace (219).
 
 use signpost_remoting::{HeaderKind, RemotingCommand};
 

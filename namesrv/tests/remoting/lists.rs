@@ -1,4 +1,4 @@
-//! 106, 206, 224, 304, 311 to 313, 901, and the list of name servers.
+//! Lists of brokers (106, 901), of topics (206, 224, 304, 311 to 313), and of name servers.
 
 use serde_json::json;
 use signpost_namesrv::fake_log::{queues, registration};
@@ -24,7 +24,7 @@ async fn clusters_and_brokers() {
     assert!(!text(&replica.ask(request(106, &[])).await).contains("slave"));
     replica.register(stock_broker("a", 1, "slave:10911", &[]));
     let answer = replica.ask(request(106, &[])).await;
-    // Bare keys whatever the version, as stock name servers write them.
+    // Integer keys have no quotes for any client version, as on stock name servers.
     assert!(text(&answer).contains(r#"{0:"a:10911",1:"slave:10911"}"#), "{}", text(&answer));
     let quoted = text(&answer).replace("{0:", "{\"0\":").replace(",1:", ",\"1\":");
     let info: serde_json::Value = serde_json::from_str(&quoted).expect("JSON but for the keys");
@@ -34,7 +34,7 @@ async fn clusters_and_brokers() {
     assert_eq!(info["brokerAddrTable"]["b"], b);
     let former = replica.ask(RemotingCommand { version: OLD, ..request(106, &[]) }).await;
     assert_eq!(text(&former), text(&answer).replace(r#","enableActingMaster":false"#, ""));
-    // The latest registration decides on both: the slave says nothing of them.
+    // The latest registration decides both fields. It is the slave's, which sets neither.
     assert_eq!(info["brokerAddrTable"]["a"]["enableActingMaster"], json!(false));
     assert_eq!(info["brokerAddrTable"]["a"].get("zoneName"), None);
 }
@@ -80,7 +80,7 @@ async fn topics_by_their_unit_bits() {
     assert_eq!(topics(&replica, 313).await, ["subscribed"]);
 }
 
-/// The address server.
+/// Tests RocketMQ's address server, `GET /rocketmq/nsaddr`.
 #[tokio::test]
 async fn members_are_told_to_who_asks_for_name_servers() {
     let replica = Replica::start().await;

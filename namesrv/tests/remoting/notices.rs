@@ -1,4 +1,4 @@
-//! 905, which is sent to brokers.
+//! NOTIFY_MIN_BROKER_ID_CHANGE (905), which tells brokers that the smallest id in their group has changed.
 
 use signpost_namesrv::fake_log::{expiry, master};
 use signpost_namesrv::routes::command::{BrokerKey, Register};
@@ -45,7 +45,7 @@ impl Broker {
     }
 }
 
-/// Changes count from the moment at which the replica serves requests, which an answer shows.
+/// A replica that sends notices. It watches for changes only once it serves requests, so this waits for an answer.
 async fn telling() -> Replica {
     let replica = Replica::start_with(|config| config.remoting.notify_min_id_changed = true).await;
     replica.ask(request(106, &[])).await;
@@ -72,7 +72,7 @@ async fn who_remains_is_told_when_the_smallest_leaves_and_when_a_smaller_comes()
     let (zero, one, mut two) = tokio::join!(Broker::listen(), Broker::listen(), Broker::listen());
     replica.register(one.registers_as(1, true));
     replica.register(two.registers_as(2, true));
-    // What changes and changes back between two looks is not told.
+    // The notice task must see both brokers first: it misses a change that is undone before it runs.
     let_tasks_run().await;
     expire(&replica, 1);
     let left = two.hear().await;

@@ -14,7 +14,7 @@ use crate::replica::{DEADLINE, Replica, look_up, remark, request};
 async fn unknown_codes_are_3_in_both_header_kinds() {
     let replica = Replica::start().await;
     let mut peer = replica.dial().await;
-    // 310 and 34 are a broker's, 905 is ours to send, 300 was never given.
+    // 310, 34 and 300 are requests to brokers. A name server sends 905, but does not serve it.
     for code in [310, 34, 905, 300, 0, -1, 32_767] {
         for header in [HeaderKind::Json, HeaderKind::Binary] {
             let answer = peer.ask(RemotingCommand { header, ..request(code, &[]) }).await;
@@ -76,8 +76,8 @@ const BODIES: [&str; 2] = [
         "counter":"x","dataVersion":[]}"#,
 ];
 
-/// Nonsense under every request code is answered, harms nobody, and is not written to the log
-/// beyond what it may ask for.
+/// Nonsense under every request code except the controller's is answered, leaves an existing route as it is, and puts no
+/// overlong name into the tables.
 #[tokio::test]
 async fn nonsense_is_answered_and_harms_nobody() {
     let mut random = seeded();

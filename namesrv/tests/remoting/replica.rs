@@ -25,7 +25,7 @@ use tokio_util::sync::CancellationToken;
 /// Nothing here takes this long.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(20);
 
-/// RocketMQ's version 4.9.8: the first that is answered in standard JSON is 4.9.4.
+/// RocketMQ's version 4.9.8. Versions from 4.9.4 on are answered in standard JSON.
 pub(crate) const NEW: i32 = 409;
 /// RocketMQ's version 4.5.2, which is also what Go clients say.
 pub(crate) const OLD: i32 = 317;
@@ -35,7 +35,7 @@ pub(crate) struct Replica {
     pub(crate) log: Arc<FakeLog>,
     pub(crate) service: Arc<NameService>,
     pub(crate) address: String,
-    /// Serves, until the replica is removed.
+    /// The server's task. It ends when the replica is removed.
     pub(crate) task: JoinHandle<()>,
 }
 
@@ -44,7 +44,7 @@ impl Replica {
         Self::start_with(|_| ()).await
     }
 
-    /// One that knows master `a` with these topics.
+    /// A replica that knows master `a` with these topics.
     pub(crate) async fn with_master(topics: &[&str]) -> Self {
         let replica = Self::start().await;
         replica.master("a", topics);

@@ -1,4 +1,4 @@
-//! 105: forms, zones, acting masters, order configuration; equality with HTTP.
+//! The route of a topic (105): forms, zones, acting masters, order configuration; equality with HTTP.
 
 use serde_json::json;
 use signpost_namesrv::fake_log::{put_kv, registration};
@@ -103,7 +103,7 @@ async fn a_zone_sees_its_own_brokers_and_groups_without_a_master() {
     }
     let off = request(105, &[("topic", "T"), ("__ZONE_MODE", "no"), ("__ZONE_NAME", "east")]);
     assert_eq!(brokers(&replica.ask(off).await).0.len(), 3);
-    // Whatever the version, as stock name servers do.
+    // In the route of a zone, integer keys have no quotes for any client version, as on stock name servers.
     assert!(text(&replica.ask(in_zone("east")).await).contains(r#"{0:"a:10911"}"#));
 }
 

@@ -36,7 +36,7 @@ fn variants(example: &Example, values: &[Value]) -> Vec<(String, Example, bool)>
         let (name, place) = (text(&parameter["name"]), text(&parameter["in"]));
         let mut without = example.clone();
         without.parameters.retain(|(other, _)| *other != parameter);
-        // The others cannot be sent, or lead to another path.
+        // Values that fail this check cannot be sent, or would lead to another path.
         let fits = |value: &String| match place {
             "header" => value.is_ascii() && value.len() < 1_000,
             _ => value.len() < 1_000 && (place == "query" || !value.is_empty()),
