@@ -19,7 +19,7 @@ use crate::routes::group::{ElectionCause, Group, GroupChange, GroupRefusal};
 use crate::service::request::{Answer, Request};
 use crate::service::{AdmittedCaller, NameService, explain_old_leader};
 
-/// How many changes follow from one look at a group, at most. The next look makes the others.
+/// One check of a group makes at most this many changes. The next check makes the others.
 const CHANGES_AT_ONCE: usize = 8;
 /// A stock broker's request for a master may overtake its first heartbeat. After a refusal it would pause for 5 s.
 const FIRST_HEARTBEAT_WITHIN: Duration = Duration::from_millis(300);
@@ -27,17 +27,17 @@ const FIRST_HEARTBEAT_WITHIN: Duration = Duration::from_millis(300);
 /// A call about one group. Sent between replicas: variants are only ever appended.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum GroupCall {
-    /// 1013. The answer is [`Written`].
+    /// `CONTROLLER_APPLY_BROKER_ID` (1013): a broker claims an id. The answer is [`Written`].
     ClaimId { id: u64, check_code: String },
-    /// 1003: a broker has started.
+    /// `CONTROLLER_REGISTER_BROKER` (1003): a broker has started.
     Register { id: u64, address: String },
-    /// 1002 of a broker.
+    /// `CONTROLLER_ELECT_MASTER` (1002), when a broker sends it.
     AskForMaster { id: u64 },
-    /// 1001.
+    /// `CONTROLLER_ALTER_SYNC_STATE_SET` (1001): the master changes the in-sync set.
     SetInSync { master: u64, master_epoch: i32, in_sync_epoch: i32, members: BTreeSet<u64> },
     /// An operator elects this member, or the best one. `force`: even if it is not in sync.
     Elect { id: Option<u64>, force: bool },
-    /// An operator prefers this member as the master, or none.
+    /// An operator prefers this member as the master. `None` removes the preference.
     Prefer(Option<u64>),
     /// An operator removes these members, or the whole group. `force`: even if they are alive. The answer is [`Written`].
     Clean { ids: Option<BTreeSet<u64>>, force: bool },
@@ -119,7 +119,7 @@ impl NameService {
         let _guard = self.controller.locks.lock(&name, deadline).await?;
         let term = self.rounds.confirm_as_leader(deadline).await?.term;
         if let Err(why) = self.require_finished_upgrade() {
-            // Only the broker's own log would tell why it waits.
+            // Without this warning, only the broker's own log would show why the broker waits.
             let warn = || tracing::warn!(broker = name, "broker group: {why}");
             self.controller.too_early.call_once(warn);
             return Err(why);

@@ -11,14 +11,14 @@ use crate::routes::group::{ElectionCause, Group};
 /// What the leader knows of the brokers of one group.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct GroupEvidence {
-    /// One for each id and address: the best that any replica knows.
+    /// One report for each id and address, merged from the reports of all replicas.
     pub(super) heard: Vec<Heard>,
     /// The master of this epoch is dead, and how that is known.
     pub(super) master_end: Option<(i32, ElectionCause)>,
 }
 
 impl GroupEvidence {
-    /// From the reports of several replicas.
+    /// Merges the reports of several replicas.
     pub(super) fn new(group: &Group, reports: impl IntoIterator<Item = Heard>) -> Self {
         fn broker(heard: &Heard) -> (u64, &str) {
             (heard.beat.id, &heard.beat.address)
@@ -56,8 +56,8 @@ impl GroupEvidence {
     ) {
         let Some(master) = group.master() else { return };
         let heard = self.of(group, master);
-        // An open connection shows that the silence was watched. Without one the master may have talked to a replica
-        // that is gone now.
+        // With an open connection, a replica has observed the whole silence. Without one, the master may have sent its
+        // heartbeats to a replica that is gone now.
         let is_watched = heard.is_some_and(|heard| heard.open_for.is_some());
         let unwatched = (!is_watched).then_some(leading_for);
         let ages = [heard.map(|heard| heard.age), last_heard, unwatched];
@@ -72,7 +72,7 @@ impl GroupEvidence {
         self.master_end = cause.map(|cause| (group.master_epoch, cause));
     }
 
-    /// The address of the master, if its port can tell whether it is gone. A closed connection is no proof by itself:
+    /// The master's address, if a dial can show whether the master is gone. A closed connection is no proof by itself:
     /// load balancers and firewalls close them too.
     pub(super) fn master_to_dial(&self, group: &Group) -> Option<&str> {
         let heard = self.of(group, group.master()?)?;
@@ -80,7 +80,7 @@ impl GroupEvidence {
         (is_in_doubt && heard.beat.is_callable).then_some(&*heard.beat.address)
     }
 
-    /// Takes in what the leader and the other replicas have found at the master's address. `is_alone`: the name cluster
+    /// Records what the leader and the other replicas found when they dialled the master. `is_alone`: the name cluster
     /// has no other member.
     pub(super) fn dialled(
         &mut self,
@@ -103,7 +103,7 @@ fn best_of(all: &[Heard]) -> Option<Heard> {
     let is_open =
         |heard: &&Heard| heard.open_for.is_some() && heard.age < latest.age + heard.beat.timeout;
     let open = || all.iter().filter(is_open);
-    // A replica that was paused reads the heartbeats of a former process late. They must not vouch for the new one's log.
+    // A paused replica reads a former process's heartbeats late. They must not hide that the new process has a shorter log.
     let is_short = |of: &&Heard| length(of.beat.progress) < length(of.before_start).max(Some(1));
     let progress = open().find(is_short).unwrap_or(latest).beat.progress;
     // A broker that starts talks to one replica, which may not have known its former process. The others have.

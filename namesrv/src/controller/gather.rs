@@ -20,7 +20,7 @@ use crate::routes::group::{ElectionCause, Group};
 use crate::service::NameService;
 use crate::service::request::Request;
 
-/// How long a replica has to answer. If a majority takes longer to tell what it has heard, the others get this time after it.
+/// How long a replica has to answer. If a majority needs longer to report its heartbeats, the others get this much more.
 const PATIENCE: Duration = Duration::from_millis(250);
 
 impl NameService {
@@ -48,7 +48,7 @@ impl NameService {
         let (mut asked, mut answers) = (FuturesUnordered::from_iter(asked), Vec::new());
         let voters = status.members.iter().filter(|member| member.role == MemberRole::Voter);
         let mut needed = voters.count() / 2;
-        // A distant majority is waited for. The others get little more time, because one of them may be frozen.
+        // The leader waits for a majority even if it is slow. The others get little more time, because one may be frozen.
         loop {
             if needed == 0 {
                 let now = Instant::now();

@@ -19,7 +19,7 @@ const OF_NAME_MAX: usize = 128;
 const STOPPING_FOR: Duration = Duration::from_secs(30);
 /// A broker that is not a member is forgotten when it has been silent for this long. No time-out is longer.
 const KEPT_FOR: Duration = Duration::from_secs(600);
-/// How long the finding that an address may be dialled holds for later heartbeats.
+/// How long later heartbeats reuse the result of the check that an address may be dialled.
 const CHECK_HOLDS_FOR: Duration = Duration::from_secs(30);
 
 /// What a broker says in a heartbeat.
@@ -30,7 +30,7 @@ pub(crate) struct Beat {
     pub(crate) address: String,
     /// The broker counts as dead after this time without a heartbeat.
     pub(crate) timeout: Duration,
-    /// `None` means that it has only just started, and has not said yet.
+    /// The end of the broker's log. `None` means that the broker has just started, and has not reported it yet.
     pub(crate) progress: Option<Progress>,
     /// Among otherwise equal candidates, the lowest value wins.
     pub(crate) priority: i32,
@@ -85,9 +85,9 @@ impl Beat {
 pub(crate) struct Heard {
     pub(crate) beat: Beat,
     pub(crate) age: Duration,
-    /// For how long its connection has brought heartbeats. `None` means that it is closed.
+    /// For how long the broker's connection has carried heartbeats. `None` means that the connection is closed.
     pub(crate) open_for: Option<Duration>,
-    /// It has unregistered.
+    /// The broker has unregistered.
     pub(crate) is_stopping: bool,
     /// Where the member's log ended before this process started. It is forgotten when the length of the log changes.
     pub(crate) before_start: Option<Progress>,
@@ -120,7 +120,7 @@ struct Entry {
     at: Duration,
     /// When a heartbeat was last checked in full.
     checked_at: Duration,
-    /// The connection of the last heartbeat, and since when it brings them. The end of an earlier one means nothing.
+    /// The connection of the last heartbeat, and the time of its first one. The end of an earlier connection is ignored.
     connection: Option<(u64, Duration)>,
     unregistered_at: Option<Duration>,
     /// The log index at which that connection last passed the access check for this broker.
@@ -248,7 +248,7 @@ impl Heartbeats {
         true
     }
 
-    /// A connection has ended. Returns whether it has brought heartbeats.
+    /// Records that a connection has ended. Returns whether it carried heartbeats.
     pub(super) fn ended(&mut self, connection: u64) -> bool {
         let Some(brokers) = self.by_connection.remove(&connection) else { return false };
         self.revision += 1;
@@ -260,8 +260,8 @@ impl Heartbeats {
         true
     }
 
-    /// The broker at this address has unregistered at this time, or with None has registered again. Returns whether it
-    /// is known here.
+    /// Records when the broker at this address unregistered; `None` means that it has registered again. Returns whether
+    /// the broker is known here.
     pub(super) fn set_unregistered(
         &mut self,
         name: &str,

@@ -65,7 +65,7 @@ impl GroupEvidence {
         length(self.former_log(group, id)).filter(|former| Some(*former) > reported)
     }
 
-    /// What this member is known to have had, unless an operator has accepted the loss.
+    /// The log that this member is known to have had, unless an operator has accepted its loss.
     fn former_log(&self, group: &Group, id: u64) -> Option<Progress> {
         let before_start = self.of(group, id).and_then(|heard| heard.before_start);
         let mut forced = group.elections.iter().filter(|of| of.cause == ElectionCause::Forced);

@@ -4,11 +4,11 @@
 //!
 //! | file | holds |
 //! | --- | --- |
-//! | this file | [`Controller`]: what a replica keeps for this |
+//! | this file | [`Controller`]: what a replica keeps to elect masters |
 //! | `heartbeats` | what this replica has heard of brokers (pure) |
 //! | `evidence` | what all replicas have heard of a group, and whether its master is dead (pure) |
 //! | `logs` | whether a member has lost a part of its log, and what its group records for that (pure) |
-//! | `gather` | the leader asks the replicas, and has them dial |
+//! | `gather` | the leader collects the replicas' heartbeats, and asks them to dial masters |
 //! | `plan` | the next change of a group, by the evidence (pure) |
 //! | `calls` | what brokers and operators ask for |
 //! | `worker` | the leader watches all groups |
@@ -57,7 +57,7 @@ use crate::service::NameService;
 
 /// How many calls about groups may be in progress or wait.
 const CALLS_MAX: usize = 4_096;
-/// The clock is read more often than this. A longer gap means that this replica has stood still.
+/// The clock is read more often than this. A longer gap means that this replica was paused.
 const GAP_MAX: Duration = Duration::from_secs(1);
 
 /// What one replica keeps to elect masters.
@@ -152,7 +152,7 @@ impl Controller {
         self.heartbeats.lock().hear_again(connection, beat, permission, now)
     }
 
-    /// A connection has ended, whoever it belonged to.
+    /// Records that a connection has ended. It need not be a broker's.
     pub(crate) fn connection_ended(&self, connection: u64) {
         if self.heartbeats.lock().ended(connection) {
             self.news.notify_one();

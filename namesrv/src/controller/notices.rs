@@ -1,6 +1,7 @@
-//! Tells brokers their new roles (1008). A broker that is not told finds out by itself, for it asks every 5 s (1004).
+//! Tells brokers their new roles (`NOTIFY_BROKER_ROLE_CHANGED`). A broker that is not told finds out by itself, because it
+//! asks every 5 s (`CONTROLLER_GET_REPLICA_INFO`).
 //!
-//! Each leader tells those whose registration does not show the group's master epoch. So nobody is forgotten when a leader
+//! Each leader tells the brokers whose registration lacks the group's master epoch. So none is forgotten when a leader
 //! dies right after an election.
 //!
 //! A former master that still runs is told first. Its successor is told when the former master has answered, or after
@@ -39,7 +40,7 @@ const ROLE_WITHIN: Duration = Duration::from_millis(500);
 /// How long the answer to a master's unregistration waits for the election. The broker waits 3 s for that answer.
 const ELECTION_WITHIN: Duration = Duration::from_secs(1);
 
-/// How far each group has been told of its last election.
+/// For each group, how many rounds of notices were sent about its last election, and when.
 #[derive(Debug, Default)]
 pub(super) struct Notices(BTreeMap<BrokerName, Told>);
 
@@ -111,7 +112,7 @@ impl Notices {
 ///
 /// It closes its port as soon as its unregistration (104) is answered, but keeps its slaves connected for 5 s more. A slave
 /// takes the master's role only when its thread has stopped waiting on that idle connection, which takes up to a second.
-/// A master that is told of its successor closes the connection at once. So the answer to its 104 waits until it was told.
+/// A master that is told of its successor closes the connection at once. So it is told first, and answered afterwards.
 impl NameService {
     /// The master epoch of this broker, if it is the master of a group, may be called, and has a slave that can succeed it.
     pub(crate) fn epoch_to_hand_over(&self, key: &BrokerKey, address: &str) -> Option<i32> {
@@ -135,7 +136,7 @@ impl NameService {
             }
         };
         if timeout(ELECTION_WITHIN, elected).await.is_ok() {
-            // The leader tells it too. The broker handles one notice after the other, so either answer will do.
+            // The leader sends this notice too. The broker handles them one after the other, so either answer is enough.
             let group = self.reads.view_unchecked().tables.group(name).cloned();
             if let Some(group) = group {
                 RoleNotice::of(self, &group).send_and_wait(address).await;
@@ -167,7 +168,7 @@ impl RoleNotice {
         }
     }
 
-    /// Sends it, and waits for the answer, which a stock broker gives when it has taken its role.
+    /// Sends the notice, and waits for the answer, which a stock broker gives when it has taken its role.
     async fn send_and_wait(&self, address: &str) {
         let Some(socket) = socket_of(address).map(|socket| socket.to_string()) else { return };
         match self.client.invoke(&socket, self.request.clone(), ROLE_WITHIN).await {

@@ -50,14 +50,15 @@ fn unknown_broker<'e>(group: &Group, evidence: &'e GroupEvidence) -> Option<&'e 
 }
 
 /// A stock broker that starts does not report its log, and cuts it to fit any master. So it may not join a foreign group.
-/// Ours report their logs, and refuse such a cut themselves.
+/// Embedded brokers report their logs, and refuse such a cut themselves.
 pub(super) fn may_join(group: &Group, evidence: &GroupEvidence, id: u64) -> bool {
     let reports_log = |of: &Heard| of.is_running() && of.beat.progress.is_some();
     !group.is_foreign(id) || evidence.heard.iter().any(|of| of.beat.id == id && reports_log(of))
 }
 
-/// Whether this broker at the awaited address may lack the master's store, as when a volume is not mounted. It got its
-/// id from here, and its log is unknown, shorter than another one, or empty although the group has had a controller.
+/// Whether this broker at the awaited address may lack the master's store, as when a volume is not mounted. That is so if
+/// this controller gave it its id, and its log is unknown, shorter than another one, or empty although the group has had
+/// a controller.
 fn may_lack_store(group: &Group, evidence: &GroupEvidence, id: u64) -> bool {
     let bytes = |of: &Heard| length(of.beat.progress);
     let least =

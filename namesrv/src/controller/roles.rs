@@ -51,7 +51,7 @@ fn roles_in(tables: &RouteTables, name: &str) -> GroupRoles {
 }
 
 impl NameService {
-    /// The roles of a group by this replica's tables, as soon as they are not the `known` ones, after `wait`, or at a stop.
+    /// Returns a group's roles in this replica's tables: once they differ from `known`, after `wait`, or at a shutdown.
     pub(crate) async fn changed_roles(
         &self,
         name: &str,
@@ -92,7 +92,7 @@ impl NameService {
                 continue;
             }
             sleep(PAUSE + PAUSE_PER_GROUP * groups).await;
-            // After an error the next look comes after the pause.
+            // An error is ignored: the loop checks again, and the pause above keeps it from spinning.
             let _ = self.reads.reached(applied + 1, Instant::now() + LOOK_AT_LEAST_EVERY).await;
         }
     }

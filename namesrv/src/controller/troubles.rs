@@ -16,11 +16,11 @@ use crate::routes::command::BrokerKey;
 use crate::routes::group::Group;
 use crate::service::NameService;
 
-/// A group that begins, or a master that restarts, raises no alarm.
+/// The alarm waits this long, so that a new group or a restarting master does not raise it.
 const WITHOUT_MASTER_FOR: Duration = Duration::from_secs(5);
 /// A slave has this long to catch up before the alarm is raised.
 const ONE_COPY_FOR: Duration = Duration::from_secs(60);
-/// Topics are explained without a leader, too, so its answer is not awaited for long.
+/// How long an explanation waits for the leader. It is short, because topics are explained without a leader too.
 const PATIENCE: Duration = Duration::from_secs(1);
 
 /// The groups in trouble, by kind of alarm.
@@ -31,7 +31,7 @@ pub(super) struct Troubles(BTreeMap<&'static str, Trouble>);
 #[derive(Debug, Default)]
 struct Trouble {
     since: BTreeMap<String, Instant>,
-    /// What the alarm has said last. One that an operator has released is raised again only when this changes.
+    /// The alarm's last detail. An alarm that an operator has released is raised again only when this changes.
     said: Option<String>,
 }
 
@@ -56,7 +56,7 @@ impl Troubles {
         self.update(alone, ONE_COPY_FOR, advice, (alarms, GROUP_WITH_ONE_COPY));
     }
 
-    /// This replica does not lead any more.
+    /// Clears the alarms when this replica stops leading.
     pub(super) fn end(self, alarms: &Alarms) {
         alarms.clear(GROUP_WITHOUT_MASTER);
         alarms.clear(GROUP_WITH_ONE_COPY);
@@ -91,7 +91,7 @@ impl Troubles {
     }
 }
 
-/// Whether a master is elected but not registered. One that cannot take its role still sends heartbeats. Groups that
+/// Whether a master is elected but not registered. A master that cannot take its role still sends heartbeats. Groups that
 /// register only at other name servers do not count.
 fn is_master_stuck(tables: &RouteTables, name: &str, group: &Group) -> bool {
     let master = || BrokerKey { cluster: group.cluster.clone(), name: name.to_owned(), id: 0 };

@@ -1,4 +1,4 @@
-//! The leader watches all groups. It asks the other replicas only about those that its own heartbeats leave in doubt.
+//! The leader watches all groups. It asks the other replicas about a group only if the heartbeats it received leave doubt.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,11 +18,11 @@ use crate::routes::command::RouteCommand;
 use crate::routes::group::Group;
 use crate::service::NameService;
 
-/// The pause between two looks while any group is in doubt.
+/// The pause between two checks while any group is in doubt.
 const INTERVAL: Duration = Duration::from_millis(250);
-/// The longest pause while none is.
+/// The longest pause while no group is in doubt.
 const CALM_INTERVAL: Duration = Duration::from_secs(2);
-/// A look at a thousand groups costs as much as several hundred of their heartbeats. So while all groups are well, looks are
+/// Checking a thousand groups costs as much as several hundred heartbeats. So while all groups are healthy, checks are
 /// skipped until the tables or the heartbeats' revision change, a master may count as silent, or this time has passed.
 const SKIPPED_FOR_MAX: Duration = Duration::from_secs(10);
 /// The first pause after a wake-up; it then doubles. It is short because other replicas see the event a moment later.
@@ -62,7 +62,7 @@ impl NameService {
         }
     }
 
-    /// Keeps the clock running, and notes who stops.
+    /// Keeps the clock running, records which brokers unregister or return, and forgets old heartbeats.
     async fn keep_heartbeats(&self) {
         let (controller, mut changes) = (&self.controller, self.registrations.subscribe());
         let mut swept = Duration::ZERO;
@@ -77,7 +77,7 @@ impl NameService {
                         controller.news.notify_one();
                     }
                 }
-                // The tables show a return that was missed. A missed stop is seen when the connections close.
+                // Events were missed. The tables show which brokers have returned, and closed connections show a stop.
                 Ok(Ok(None) | Err(RecvError::Lagged(_))) => {
                     for live in self.published.load().tables.registrations() {
                         let (name, address) = (&live.key.name, &live.address);
@@ -143,7 +143,7 @@ impl NameService {
         notices: &mut Notices,
         troubles: &mut Troubles,
     ) -> Duration {
-        // Silence counts from the first look of this leader.
+        // Silence counts from this leader's first check.
         drop(self.controller.memory(self.log.watch().borrow().term));
         let mut calm_for = Duration::MAX;
         notices.forget_others(&self.reads.view_unchecked().tables);

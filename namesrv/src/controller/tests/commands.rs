@@ -1,4 +1,4 @@
-//! Random commands against the promises of a group.
+//! Checks that random commands do not break the promises of a group.
 
 use std::collections::BTreeSet;
 

@@ -167,7 +167,7 @@ async fn a_leader_that_skips_looks_still_acts_on_each_unexpected_heartbeat() {
         (Beat { progress: later, ..beat(2) }, (1, 2)),
     ] {
         let scene = lone_leader_of_a_pair();
-        // All notices are sent by then, and the next regular look is more than 3 s away.
+        // After 5 s all notices are sent, and the next regular check is more than 3 s away.
         sleep(5 * SECOND).await;
         scene.service.controller.hear(0, "a", Beat { is_callable: false, ..beat });
         sleep(3 * SECOND).await;

@@ -1,4 +1,4 @@
-//! The decisions of the controller, without a cluster. `tests/cluster/groups.rs` has them with one.
+//! Tests the decisions of the controller without a cluster. `tests/cluster/groups.rs` tests them with one.
 
 mod commands;
 mod leader;
@@ -25,7 +25,7 @@ fn beat(id: u64) -> Beat {
     Beat { cluster, id, address, timeout: 10 * SECOND, progress, priority: 5, is_callable: true }
 }
 
-/// On a connection that has been open for a minute.
+/// A heartbeat on a connection that has been open for a minute.
 fn heard(id: u64, seconds_ago: u32) -> Heard {
     let (age, open_for) = (seconds_ago * SECOND, Some(60 * SECOND));
     Heard { beat: beat(id), age, open_for, is_stopping: false, before_start: None }
@@ -209,7 +209,7 @@ fn a_broker_at_the_awaited_address_is_not_elected_without_the_messages() {
 
 #[test]
 fn a_slave_that_returns_with_less_of_its_log_is_not_elected() {
-    // It had 100 bytes on connection 0, perhaps at another address. A report is a connection and a length.
+    // The slave had 100 bytes on connection 0, perhaps at another address. A report is a connection and a length.
     for (was_at, reports, of_master, is_elected, why) in [
         ("a:2", &[(1, None)][..], 100, false, "its log is not known yet"),
         ("a:2", &[(1, None), (1, Some(100))], 120, true, "it was behind, and has lost nothing"),
@@ -331,7 +331,7 @@ fn only_the_same_broker_on_the_same_connection_is_heard_without_a_check() {
     ] {
         assert!(!heartbeats.hear_again(connection, &again, judged, seconds * SECOND), "{what}");
     }
-    // The first has a new time-out and epoch, the second is expected, and the third is late.
+    // The first heartbeat has a new time-out and epoch, the second is expected, and the third is late.
     for (seconds, revision) in [(0, 3), (0, 3), (4, 4)] {
         assert!(heartbeats.hear_again(7, &again, judged, seconds * SECOND));
         assert_eq!(heartbeats.revision, revision);
@@ -340,7 +340,7 @@ fn only_the_same_broker_on_the_same_connection_is_heard_without_a_check() {
     let said = Beat { timeout: SECOND, progress: Some(progress), priority: 3, ..beat(1) };
     assert_eq!((heard.beat, heard.age, heard.open_for), (said, SECOND, Some(5 * SECOND)));
     assert!(heartbeats.set_unregistered(name, address, Some(5 * SECOND)));
-    // The first is late, the second is expected, and at the third the broker has outlived its stop.
+    // The first heartbeat is late, the second is expected, and at the third the broker no longer counts as stopping.
     for (seconds, revision) in [(33, 6), (34, 6), (35, 7), (36, 7)] {
         heartbeats.hear(7, name, beat(1), seconds * SECOND);
         assert_eq!(heartbeats.revision, revision);
