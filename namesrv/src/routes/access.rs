@@ -86,7 +86,7 @@ impl RouteTables {
             RouteCommand::ChangeAccess(_)
             | RouteCommand::ChangeDrain { .. }
             | RouteCommand::ChangeGroup { .. } => unnamed,
-            // It was proposed before callers were named.
+            // The command was proposed before log entries named their callers.
             _ if self.access.mode() == AccessMode::Enforced => unnamed,
             _ => Ok(()),
         }

@@ -36,7 +36,7 @@ pub enum Admission<'a> {
 /// A change of a live registration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Change<'a> {
-    /// What it was compared with.
+    /// The epoch and content digest that the change was compared with.
     pub base: Base,
     /// Its incarnation and seq, even if the command names none.
     pub claim: Claim,

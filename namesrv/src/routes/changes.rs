@@ -49,13 +49,13 @@ pub enum RegistrationEvent {
     Began,
     /// A newer process took its place.
     Superseded,
-    /// Its owner or an operator took it away.
+    /// Its owner or an operator removed it.
     Unregistered,
     /// Its lease ended.
     Expired(ExpiryCause),
     /// Its address was registered under another id or cluster of the same broker name.
     AddressReused,
-    /// It was that of a master, and its group has elected another one.
+    /// It was a master's registration, and the group has elected another master.
     Deposed,
 }
 

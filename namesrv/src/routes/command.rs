@@ -27,7 +27,7 @@ pub type Topic = String;
 /// The name of a cluster of brokers.
 pub type ClusterName = String;
 
-/// The name of a topic, broker, cluster or namespace as the tables hold it: they share its memory.
+/// The name of a topic, broker, cluster or namespace as the tables hold it. Clones share one allocation.
 pub type Name = Arc<str>;
 
 /// The identity of a broker. Its address may change, its identity does not.
@@ -40,7 +40,7 @@ pub struct BrokerKey {
     pub id: u64,
 }
 
-/// RocketMQ's `DataVersion`. Only the rules of 9876 compare it.
+/// RocketMQ's `DataVersion`. It orders only the registrations that come over port 9876.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DataVersion {
     /// Milliseconds since 1970, by the broker's clock.
@@ -139,9 +139,9 @@ pub struct Patch {
     pub claim: Claim,
     /// The registration that is meant.
     pub epoch: Index,
-    /// As the broker says; None leaves it.
+    /// The broker's new data version. `None` leaves it unchanged.
     pub data_version: Option<DataVersion>,
-    /// None deletes the topic.
+    /// The topics that change. `None` deletes the topic.
     pub topics: BTreeMap<Topic, Option<QueueConfig>>,
 }
 
@@ -179,7 +179,7 @@ pub enum DrainChange {
     Begin { for_ms: u64, reason: String },
     /// End its drain.
     End,
-    /// This much is left of the drain that was last counted at this index. With 0 it ends.
+    /// Record the time that is left of the drain, if it was last counted at the index `counted`. With 0 the drain ends.
     Count { counted: Index, left_ms: u64 },
 }
 
@@ -194,8 +194,8 @@ pub enum RouteCommand {
     Unregister(Unregister),
     /// End a lease. Only the leader proposes this.
     Expire(Expire),
-    /// Wipe (RocketMQ 205) or restore (327) the write permission on all topics of a broker name. As in RocketMQ, restoring it
-    /// sets `perm` to 6. Without `cluster`, the broker name may be in any cluster.
+    /// Wipe (`WIPE_WRITE_PERM_OF_BROKER`) or restore (`ADD_WRITE_PERM_OF_BROKER`) the write permission on all topics of a
+    /// broker name. As in RocketMQ, restoring it sets `perm` to 6. Without `cluster`, the name may be in any cluster.
     SetWritePermission { cluster: Option<ClusterName>, broker_name: BrokerName, writable: bool },
     /// Create or change a topic on named brokers. If one of them is unknown, all are refused.
     PutTopic { topic: Topic, brokers: BTreeMap<BrokerName, QueueConfig> },
@@ -248,7 +248,7 @@ pub enum Refusal {
     ClusterVersion { current: u32 },
     /// The caller may not ask for this command.
     Denied(Denial),
-    /// A change of access control does not fit to what there is.
+    /// A change of access control conflicts with the access table.
     Access(AccessConflict),
     /// A change does not fit the broker group of this name.
     Group { name: BrokerName, why: GroupRefusal },

@@ -78,7 +78,6 @@ pub(crate) fn topic_hash(queues: &QueueConfig, mapping: Option<&QueueMapping>) -
     }
 }
 
-/// The hash of a part of a registration.
 pub(super) fn hash_of<T: Serialize>(value: &T) -> u64 {
     let bytes = signpost_raft::codec::encode(value)
         .expect("a part of a registration is smaller than the log record that carried it");
@@ -92,9 +91,9 @@ pub struct Difference<'a> {
     pub topics: Vec<(&'a str, &'a QueueConfig, u64)>,
     /// Topics that the broker no longer has, sorted.
     pub gone: Vec<Name>,
-    /// The new hash of the rest.
+    /// The new hash of everything except the topics.
     pub rest_hash: u64,
-    /// Whether the rest differs.
+    /// Whether anything other than the topics differs.
     pub rest_changed: bool,
 }
 
@@ -222,7 +221,7 @@ struct Rest<'a> {
     filter_servers: &'a [String],
 }
 
-/// The hash of the rest of `register`. `filter_servers` are those that are valid after it is applied.
+/// The hash of `register` without its topics. `filter_servers` are those that are valid after it is applied.
 pub(super) fn rest_hash_of(register: &Register, filter_servers: &[String]) -> u64 {
     hash_of(&Rest {
         protocol: register.protocol,

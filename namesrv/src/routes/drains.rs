@@ -37,7 +37,7 @@ impl RouteTables {
             && self.has_master(broker)
     }
 
-    /// The topics whose messages no other broker than this one takes.
+    /// The topics for which this broker is the only one that accepts messages.
     pub(crate) fn written_only_to<'t>(&'t self, broker: &'t str) -> impl Iterator<Item = &'t Name> {
         self.topics_of(broker).filter(move |topic| {
             let queues = self.topic(topic).into_iter().flat_map(|row| &row.queues);
@@ -82,7 +82,7 @@ impl RouteTables {
             (DrainChange::Count { counted, left_ms }, Some(drain)) if drain.counted == counted => {
                 (left_ms > 0).then(|| Drain { left_ms, counted: index, ..Drain::clone(drain) })
             }
-            // It has ended, or was asked for again, since the leader counted.
+            // The drain has already ended, or was requested again after the leader counted its time.
             (DrainChange::End | DrainChange::Count { .. }, _) => {
                 return RouteOutcome::Written { changed: 0 };
             }

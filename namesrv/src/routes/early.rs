@@ -25,7 +25,7 @@ pub struct EarlyTables {
     change: Box<ChangeOfTopic>,
 }
 
-/// Does to one topic what the command does to it.
+/// Applies the command to one topic.
 type ChangeOfTopic = dyn Fn(&mut RouteTables, &Name) + Send + Sync;
 
 impl EarlyTables {

@@ -71,7 +71,7 @@ pub(crate) struct Summary {
     pub(crate) action: Action,
     /// A broker name, a topic, `namespace/key` or a credential. Empty: the whole cluster.
     pub(crate) subject: String,
-    /// For people.
+    /// A description for people to read.
     pub(crate) detail: String,
 }
 
@@ -148,7 +148,7 @@ impl Summary {
         })
     }
 
-    /// What the command has really done.
+    /// Adjusts the summary to the command's outcome. `None` means that the command has changed nothing.
     pub(super) fn after(self, outcome: &RouteOutcome) -> Option<Self> {
         match outcome {
             RouteOutcome::Registered { new_epoch: false, changed: true, .. } => {
@@ -173,7 +173,7 @@ impl Summary {
         self.action == Action::TopicPut && (is_listed || self.detail.ends_with(" more brokers"))
     }
 
-    /// The members of the name cluster are these now.
+    /// The summary of a change of the name cluster's members.
     pub(super) fn of_members(voters: &[NodeId], learners: &[NodeId]) -> Self {
         let detail = match learners {
             [] => format!("voters {}", join(voters, ", ")),

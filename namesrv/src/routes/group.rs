@@ -22,8 +22,8 @@ const MEMBERS_MAX: usize = 64;
 pub(crate) const MEMBER_ID_MAX: u64 = i32::MAX as u64;
 /// How many of its last elections a group keeps.
 const ELECTIONS_KEPT: usize = 8;
-/// Brokers ignore epochs that are not above their own, and do not tell all of theirs. So in a group that another
-/// controller has led, the master epoch rises by this step, and that of the in-sync set becomes this multiple of it.
+/// Brokers ignore epochs that are not above their own, and do not report all their epochs. So in a group that another
+/// controller has led, the master epoch rises by this step, and the in-sync epoch to the new master epoch times this step.
 const ADOPTION_STEP: i32 = 1_000;
 /// Higher epochs of another controller count as this one, so that there is room above them.
 pub(crate) const ADOPTED_EPOCH_MAX: i32 = 1_000_000;
@@ -43,7 +43,7 @@ pub struct Group {
     pub in_sync_epoch: i32,
     /// The member that is made the master whenever it is in sync.
     pub preferred: Option<u64>,
-    /// The last ones, the oldest first.
+    /// The last elections, the oldest first.
     pub elections: Vec<Election>,
     /// How much of the master's log each member is known to have had. No member cuts this part, so one that reports less
     /// has lost messages.
@@ -69,7 +69,7 @@ pub struct Progress {
 /// Who is the master, or may become the first one.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Mastership {
-    /// This member. It stays the master after its death, until another one can be elected.
+    /// This member is the master. It stays the master after its death, until another one can be elected.
     Held(u64),
     /// The group is new, and has no messages yet.
     FirstToAsk,
@@ -94,7 +94,7 @@ pub struct Election {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
 #[display(rename_all = "lowercase")]
 pub enum ElectionCause {
-    /// The group had none.
+    /// The group had no master.
     First,
     /// The former master's connections were closed, and its port refused new ones.
     Gone,
@@ -208,7 +208,8 @@ impl Group {
         }
     }
 
-    /// Whether it has had a master under this controller, and has worked without it since, as after a restore.
+    /// Whether the group has had a master under this controller, and has worked without the controller since, as after
+    /// a restore.
     pub(crate) fn is_out_of_date(&self) -> bool {
         self.master().is_none() && !self.elections.is_empty()
     }
@@ -220,7 +221,7 @@ impl Group {
         self.master().is_some() && !was_adopted && id >= self.next_id
     }
 
-    /// Whether this registration shows who its unknown master is.
+    /// Whether the group's master is unknown, and this registration shows who it is.
     pub(crate) fn learns_master_from(&self, live: &Registration) -> bool {
         let is_master = live.key.id == 0 && live.master_epoch() >= self.master_epoch.max(1);
         is_master && self.mastership == Mastership::Unknown
@@ -428,7 +429,7 @@ impl Group {
         unknown.map_or(Ok(()), |id| Err(GroupRefusal::UnknownMember(*id)))
     }
 
-    /// Whether its parts fit together.
+    /// Whether the group's invariants hold: it refers only to its members, and the in-sync set fits the master.
     pub(super) fn is_sound(&self) -> bool {
         self.require_members(self.in_sync.iter().chain(&self.preferred)).is_ok()
             && self.require_members(self.logs.keys()).is_ok()

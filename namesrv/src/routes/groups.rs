@@ -113,7 +113,7 @@ impl RouteTables {
         for (name, group) in self.groups.clone() {
             let key = BrokerKey { cluster: group.cluster.clone(), name: name.to_string(), id: 0 };
             // The master stays in the routes for consumers. Only its next registration shows that it still is the master.
-            // With another hash, that one counts as a change.
+            // The hash is reset, so that the next registration counts as a change.
             if let Some(mut live) = self.registration(&key).map(|live| Registration::clone(live)) {
                 (live.data_version.state_version, live.rest_hash) = (0, 0);
                 live.content_digest = live.content.digest(live.rest_hash);

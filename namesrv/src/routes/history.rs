@@ -27,10 +27,10 @@ pub(crate) struct Event {
     pub(crate) index: Index,
     /// Milliseconds since 1970. `None` means that neither the log nor this replica knows it.
     pub(crate) time_ms: Option<u64>,
-    /// `None` means that the log does not say.
+    /// Who asked for the change. `None` means that the log entry names no caller.
     pub(crate) caller: Option<Caller>,
     pub(crate) summary: Summary,
-    /// The first of the topics whose queues have changed.
+    /// The topics whose queues have changed, up to `TOPICS_OF_EVENT_MAX`.
     pub(crate) topics: Vec<Name>,
     /// How many topics have changed, including those not in `topics`.
     pub(crate) topic_count: usize,
@@ -87,7 +87,7 @@ impl History {
         self.events.range(index.saturating_add(1)..).map(|(_, event)| event)
     }
 
-    /// Changes with the floor and with each event.
+    /// A checksum over the floor and all events.
     pub(super) fn checksum(&self) -> u64 {
         self.events.values().map(hash_of).fold(hash_of(&self.floor), u64::wrapping_add)
     }

@@ -1,4 +1,4 @@
-//! KV configuration (RocketMQ's codes 100 to 102 and 219). It includes the order configuration of topics.
+//! KV configuration (RocketMQ's `PUT_KV_CONFIG` and related requests). It includes the order configuration of topics.
 
 use std::sync::Arc;
 

@@ -54,7 +54,7 @@ impl Pace {
     }
 }
 
-/// Is pending when it is polled first, so that other tasks run.
+/// Yields once, so that other tasks run.
 async fn pause() {
     let mut paused = false;
     poll_fn(|context| {
@@ -67,7 +67,7 @@ async fn pause() {
     .await;
 }
 
-/// Takes all steps at once.
+/// Runs all steps to the end, without letting other tasks run between them.
 pub fn at_once<T>(steps: impl Future<Output = T>) -> T {
     let mut steps = pin!(steps);
     let mut context = Context::from_waker(Waker::noop());
@@ -83,7 +83,7 @@ thread_local! {
     static HASHES: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
 }
 
-/// The hashes of rows and of their parts that this thread has computed: up to four for each row that changes.
+/// How many hashes of rows and of their parts this thread has computed: up to four for each row that changes.
 #[cfg(feature = "fake-log")]
 pub fn hashes() -> usize {
     HASHES.get()

@@ -277,7 +277,6 @@ impl RouteTables {
     }
 }
 
-/// The row of queues that a broker has registered.
 fn queue_row(queues: &QueueConfig, mapping: Option<&QueueMapping>) -> QueueRow {
     QueueRow { queues: queues.clone(), registered: true, mapping: mapping.cloned().map(Arc::new) }
 }

@@ -133,7 +133,7 @@ pub(crate) struct Drain {
     pub(crate) since: Index,
     pub(crate) caller: Caller,
     pub(crate) reason: String,
-    /// How long it had still to last at the log index `counted`. The log holds no deadline, because clocks may be wrong.
+    /// The time that was left at the log index `counted`. The log holds no deadline, because clocks may be wrong.
     pub(crate) left_ms: u64,
     pub(crate) counted: Index,
 }
@@ -168,12 +168,12 @@ impl Row {
     }
 }
 
-/// The part of a [`Row::Topic`], without building one. 1 is the number of that variant.
+/// A [`Row::Topic`]'s part of the digest, computed without building the row. 1 is the number of that variant.
 pub(super) fn topic_share(topic: &str, row: &TopicRow) -> u128 {
     share_of(&(1_u32, topic, row.modified, row.order_conf_modified))
 }
 
-/// The same for a [`Row::Queue`], which is variant 2.
+/// A [`Row::Queue`]'s part of the digest, computed without building the row. 2 is the number of that variant.
 pub(super) fn queue_share(topic: &str, broker: &str, row: &QueueRow) -> u128 {
     share_of(&(2_u32, topic, broker, row))
 }
@@ -186,7 +186,7 @@ fn share_of(row: &impl Serialize) -> u128 {
 }
 
 impl QueueConfig {
-    /// As `signpost_raft::codec` encodes it.
+    /// The same bytes that `signpost_raft::codec` produces for this value.
     pub(super) fn encoded(&self) -> [u8; 17] {
         let mut bytes = [0; 17];
         let numbers = [self.read_queues, self.write_queues, self.perm, self.sys_flag];

@@ -1,7 +1,7 @@
 //! The tables as a list of bounded sections, and back.
 //!
 //! A section is a list of records, each with its length before it. The first record holds the format and the digest.
-//! Restoring computes the digest again, so that a snapshot is refused that has lost a row.
+//! Restoring computes the digest again, so that a snapshot that has lost a row is refused.
 
 use std::sync::Arc;
 

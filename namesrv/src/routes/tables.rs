@@ -26,7 +26,7 @@ use crate::access::AccessTable;
 /// RocketMQ's route tables and KV configuration at one log index.
 ///
 /// Cloning takes constant time, because versions share the memory that they have in common. Only
-/// [`RouteTables::apply`] and [`RouteTables::restore`] change the tables.
+/// [`RouteTables::apply`] and [`RouteTables::restore`] change a running replica's tables.
 #[derive(Debug, Clone, SmartDefault)]
 pub struct RouteTables {
     #[default(1)]
@@ -60,7 +60,7 @@ pub struct RouteTables {
     pub(super) deletions: Removed<Name, ()>,
     /// Not replicated.
     pub(super) changes: Changes,
-    /// In no digest.
+    /// The digest does not cover the history.
     pub(super) history: History,
     #[default(Row::ClusterVersion(1).share())]
     pub(super) digest: u128,
@@ -94,7 +94,7 @@ impl RouteTables {
         Self { fences: Removed::new(fences_max), ..Self::default() }
     }
 
-    /// Equal for equal tables on every replica.
+    /// A hash of all replicated rows. Equal tables have the same digest on every replica.
     pub fn digest(&self) -> u128 {
         self.digest
     }
@@ -113,7 +113,7 @@ impl RouteTables {
         &self.history
     }
 
-    /// Gives this time to the following events of the history whose log entries have none.
+    /// Sets the time that the history records from now on for log entries without a timestamp.
     pub(crate) fn set_time(&mut self, now_ms: Option<u64>) {
         self.history.now_ms = now_ms;
     }
@@ -246,7 +246,7 @@ impl RouteTables {
         KnownBrokers { brokers: self.brokers.clone(), clusters: self.clusters.clone() }
     }
 
-    /// Whether the brokers are still those. The answer may be "no" after a change that was undone.
+    /// Whether the brokers are still the same as in `known`. It may return false after a change that was undone.
     pub(crate) fn has_only(&self, known: &KnownBrokers) -> bool {
         self.brokers.ptr_eq(&known.brokers) && self.clusters.ptr_eq(&known.clusters)
     }

@@ -1,7 +1,8 @@
-//! Operators' changes of topics and permissions (RocketMQ's codes 205, 217 and 327). The removal of a broker changes its
-//! queues here too. A deletion (216) needs only the setter [`RouteTables::remove_queues`].
+//! Operators' changes of topics and permissions (`REGISTER_TOPIC_IN_NAMESRV`, `WIPE_WRITE_PERM_OF_BROKER` and
+//! `ADD_WRITE_PERM_OF_BROKER`). The removal of a broker changes its queues here too. A deletion
+//! (`DELETE_TOPIC_IN_NAMESRV`) needs only the setter [`RouteTables::remove_queues`].
 //!
-//! They change the tables, but not what brokers have registered. So an unchanged registration does not undo them.
+//! Operators change the tables, but not what brokers have registered. So an unchanged registration does not undo a change.
 
 use std::collections::BTreeMap;
 

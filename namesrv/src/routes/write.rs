@@ -17,7 +17,7 @@ use super::row::{
 use super::tables::{NameIndex, RouteTables};
 
 impl RouteTables {
-    /// Notes in the digest that one row has gone and another has come. Either may be missing.
+    /// Removes the row `went` from the digest, and adds the row `came`. Either may be missing.
     pub(super) fn replace_in_digest<V>(
         &mut self,
         went: Option<V>,

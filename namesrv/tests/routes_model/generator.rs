@@ -1,4 +1,4 @@
-//! Random commands over few names, so that they meet each other often.
+//! Random commands over few names, so that commands often concern the same broker or topic.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ const NAMESPACES: [&str; 2] = ["ORDER_TOPIC_CONFIG", "OTHER"];
 
 pub(crate) struct Generator {
     pub random: Random,
-    /// Bases that held once.
+    /// Bases that were current at some earlier step.
     old_bases: Vec<Base>,
 }
 
@@ -251,7 +251,7 @@ impl Generator {
         BrokerKey { cluster: self.cluster(), name: self.name(), id }
     }
 
-    /// Mostly one that is alive.
+    /// Mostly the key of a live registration.
     fn live_key(&mut self, tables: &RouteTables) -> BrokerKey {
         let live: Vec<_> = tables.registrations().map(|live| (*live.key).clone()).collect();
         if live.is_empty() || self.random.one_in(5) { self.key() } else { self.pick(&live) }

@@ -21,9 +21,9 @@ use signpost_testkit::random::number_from;
 
 const STEPS: u64 = 200;
 const SEQUENCES: u64 = 2_000;
-/// And those that `cargo test` has time for.
+/// The number of sequences in a plain `cargo test`. Long runs use `SEQUENCES`.
 const FEW_SEQUENCES: u64 = 500;
-/// Few, so that fences are evicted often.
+/// The limit is low, so that fences are evicted often.
 const FENCES_MAX: usize = 3;
 
 /// How often each kind of outcome came up: a generator that no longer reaches one is a broken test.
@@ -165,7 +165,7 @@ fn check_early(
     true
 }
 
-/// Content digests stand for contents one to one; the model judges bases by that.
+/// Records which content each digest stands for, and checks that it is only one. The model needs this to check bases.
 fn learn_digests(tables: &RouteTables, model: &mut Model, at: &str) {
     for live in tables.registrations() {
         let content = model.live.get(&*live.key).unwrap_or_else(|| panic!("{at}")).content();

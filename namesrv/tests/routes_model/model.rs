@@ -46,7 +46,7 @@ pub(crate) struct Broker {
     pub zone: Option<String>,
 }
 
-/// (what clients see, listed by the broker)
+/// Broker name → (the queues that clients see, whether the broker itself has registered them)
 pub(crate) type Queues = BTreeMap<String, (QueueConfig, bool)>;
 
 /// (the broker name's row, each address with its filter servers, drained)
@@ -110,7 +110,7 @@ impl Model {
         outcome
     }
 
-    /// What clients can tell of each broker name.
+    /// What clients can see of each broker name.
     fn seen_brokers(&self) -> BTreeMap<String, SeenBroker> {
         let seen = |(name, broker): (&String, &Broker)| {
             let routed = broker.routed.values().map(|key| &self.live[key]);

@@ -1,4 +1,4 @@
-//! The changes that wake readers, and what only some routes have.
+//! Which changes wake readers, and the mappings of static topics.
 
 use signpost_namesrv::routes::RouteTables;
 use signpost_namesrv::routes::command::*;
@@ -45,7 +45,7 @@ fn a_static_topics_mapping_lives_with_its_queues() {
     let mut log = Log::of(&with(1, 5));
     log.repeat(&with(1, 5));
     assert_eq!(stored(&log), Some(5));
-    // As all of a topic: not under an unchanged data version.
+    // Like every setting of a topic, the mapping does not change while the data version stays the same.
     log.repeat(&with(1, 6));
     log.change(&with(2, 6));
     assert_eq!((stored(&log), log.route("T").modified), (Some(6), log.index));

@@ -8,7 +8,7 @@ use signpost_namesrv::routes::{Pace, RouteTables, TopicRow, hashes};
 
 use crate::build::*;
 
-/// The rows of a step. Fewer than usual, because the bound is the same for any number.
+/// The number of rows in a step. It is lower than usual, because the bound holds for any number.
 const STEP: usize = 64;
 
 /// The topics or brokers of the commands that must be applied in steps.
@@ -44,7 +44,7 @@ fn no_step_of_a_long_command_touches_more_rows_than_its_bound() {
     let brokers = (0..MANY).map(|number| (named(number), queues(8))).collect();
     let put = RouteCommand::PutTopic { topic: "topic-0".into(), brokers };
     commands.extend([("a topic on many brokers", put), ("its deletion", delete_topic("topic-0"))]);
-    // One pace for all: many small commands are as long as a large one.
+    // All commands share one pace, because many small commands take as long as a large one.
     let mut pace = Pace::new(STEP);
     let mut since_pause = 0;
     for (index, (what, command)) in (1..).zip(commands) {

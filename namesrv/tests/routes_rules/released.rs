@@ -1,5 +1,5 @@
-//! What the released version 1d7afd9 has stored, three replicas killed with -9, opens unchanged: the same log makes
-//! the same tables, digest and all, or an old and a new replica could not stand in one cluster.
+//! Opens the data of three replicas of the released version 1d7afd9, which were killed with -9. The same log must give
+//! the same tables and digest, or an old and a new replica could not run in one cluster.
 
 use std::io;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ fn answer(name: &str) -> String {
     std::fs::read_to_string(format!("{RELEASED}/answers/{name}")).expect("an answer of then")
 }
 
-/// Reaches nobody.
+/// A network that refuses every connection.
 struct Nowhere;
 
 impl Network for Nowhere {

@@ -1,5 +1,5 @@
-//! What comes too late changes nothing: claims 5 and 6 of docs/GUARANTEES.md. `routes_model` tests what else goes with a
-//! broker.
+//! Late commands change nothing: claims 5 and 6 of docs/GUARANTEES.md. `routes_model` tests what else is removed
+//! together with a broker.
 
 use signpost_namesrv::routes::command::*;
 use signpost_namesrv::routes::group::{ElectionCause, GroupChange::*, GroupRefusal::*};

@@ -1,11 +1,11 @@
-//! Sections and back; damage is noticed.
+//! Tables are saved as sections and restored, and damage is detected.
 
 use signpost_namesrv::routes::RouteTables;
 use signpost_namesrv::routes::command::*;
 
 use crate::build::*;
 
-/// Something in every table.
+/// A log with rows in every table except those of drains and groups.
 fn full() -> Log {
     let mut log = Log::default();
     let topics: Vec<String> = (0..2_000).map(|n| format!("topic-{n}")).collect();

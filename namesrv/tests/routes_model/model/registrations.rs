@@ -1,4 +1,4 @@
-//! Registrations, changes of topics by their brokers, and what goes with a broker that is removed.
+//! Registrations, changes of topics by their brokers, and what is removed together with a broker.
 
 use std::collections::BTreeSet;
 
@@ -81,7 +81,7 @@ impl Model {
                 }
                 let mut before = live.topics.clone();
                 if r.protocol == Protocol::Remoting && new != old {
-                    // A topic that is gone was made anew, though it may be just what it was.
+                    // A listed topic whose queues are gone counts as created again, even with the same settings.
                     let row = |topic: &String| self.topics.get(topic)?.get(&r.key.name);
                     let is_its = |topic: &String| row(topic).is_some_and(|row| row.1);
                     before.retain(|t, _| !r.topics.contains(t) || is_its(t));
@@ -153,7 +153,7 @@ impl Model {
         self.contribute(&r.key, &after, before);
     }
 
-    /// Brings the step from `before` to what is registered now into the topic table.
+    /// Applies the difference between `before` and the topics of `after` to the topic table.
     fn contribute(&mut self, key: &BrokerKey, after: &Living, before: &Topics) {
         let ids: Vec<u64> = self.brokers[&key.name].routed.keys().copied().collect();
         let is_prime =
