@@ -75,8 +75,8 @@ impl Alarms {
         };
     }
 
-    /// Ends the alarms that an operator releases. Only the leader takes that call, so on a former leader they would stand
-    /// for ever.
+    /// Ends the alarms that an operator releases. Only the leader handles a release, so on a former leader they would stay
+    /// raised for ever.
     pub(crate) fn clear_releasable(&self) {
         self.clear(MASS_EXPIRY);
         self.clear(NAME_IN_TWO_CLUSTERS);
@@ -98,7 +98,7 @@ impl Alarms {
         self.raised.lock().contains_key(kind)
     }
 
-    /// What is wrong with this replica alone. Operators are shown the leader's alarms, and would not see it there.
+    /// What is wrong with this replica alone. Operators are shown the leader's alarms, which do not include these problems.
     pub(crate) fn own_problems(&self) -> Vec<String> {
         let raised = self.raised.lock();
         let detail = |kind: &str| raised.get(kind).map(|(_, detail)| detail.clone());

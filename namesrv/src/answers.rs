@@ -29,7 +29,7 @@ pub(crate) fn name_some<'n>(names: impl Iterator<Item = &'n str>) -> Option<Stri
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Heartbeat {
     pub(crate) key: BrokerKey,
-    /// The process. `None` means the one that has made the registration, whichever it is.
+    /// The broker's process. `None` stands for whichever process made the registration.
     pub(crate) incarnation: Option<u64>,
     pub(crate) epoch: Index,
 }
@@ -53,7 +53,7 @@ pub(crate) struct Registered {
 pub(crate) struct Renewed {
     pub(crate) epoch: Index,
     pub(crate) lease_ttl_ms: u64,
-    /// The index of the tables that admitted it.
+    /// The log index of the tables against which the heartbeat was checked.
     pub(crate) index: Index,
 }
 
@@ -62,15 +62,15 @@ pub(crate) struct Renewed {
 pub(crate) struct StockRenewal {
     pub(crate) key: BrokerKey,
     pub(crate) epoch: Index,
-    /// The digest of its content when this same registration was found to be unchanged. `None` means that this is only
-    /// a heartbeat.
+    /// The content digest from the earlier comparison that found this same registration unchanged. `None` means that this
+    /// is only a heartbeat.
     pub(crate) content_digest: Option<u64>,
 }
 
 /// The answer to a repeated registration.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum StockRenewalAnswer {
-    /// It says nothing new, and the lease was renewed. `master` as in [`Registered`].
+    /// The registration is unchanged, and the lease was renewed. `master` is the same as in [`Registered`].
     Unchanged { master: Option<(String, String)> },
     /// The registration has changed or ended, or its expiry is being decided.
     CompareAnew,
@@ -80,7 +80,7 @@ pub(crate) enum StockRenewalAnswer {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Compared {
     pub(crate) registered: Registered,
-    /// The digest of the content that it was compared with, if it was found to be unchanged.
+    /// The digest of the stored content, if the registration was found to be unchanged.
     pub(crate) content_digest: Option<u64>,
 }
 
@@ -136,7 +136,7 @@ pub(crate) enum TopicChange {
 pub(crate) struct TopicChanged {
     /// The log index at which the routes have changed.
     pub(crate) index: Index,
-    /// How many brokers have other queues in the routes. For a deletion, at least as many as have confirmed it.
+    /// How many brokers' queues have changed in the routes. For a deletion, at least the number that have confirmed it.
     pub(crate) changed: u32,
     /// The brokers that do not have the change yet.
     pub(crate) missing: Vec<MissingBroker>,
@@ -178,7 +178,7 @@ pub(crate) struct RefusedCall {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ReplicaAccess {
     pub(crate) refused: Vec<RefusedCall>,
-    /// Why it cannot judge every call.
+    /// Why the replica cannot check the access of every call.
     pub(crate) problems: Vec<String>,
 }
 

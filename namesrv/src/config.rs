@@ -19,7 +19,7 @@ use crate::errors::{ServiceError, require};
 pub const DEFAULT_ELECTION_TIMEOUT: Range<Duration> =
     Duration::from_millis(150)..Duration::from_millis(250);
 
-/// How many registrations may wait for another one of the same or another broker.
+/// How many registrations may hold or wait for their brokers' locks. It also bounds the gateway's queue of renewals.
 pub(crate) const REGISTRATIONS_WAITING_MAX: usize = 4_096;
 
 /// Settings of one replica's name service.

@@ -17,7 +17,7 @@ use crate::routes::group::GroupRefusal;
 /// What was looked for and does not exist.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Missing {
-    /// `modified` is the index of its deletion, or below which this replica knows of no deletions.
+    /// `modified` is the index of the topic's deletion, or else the index below which this replica knows of no deletions.
     #[error("No topic route info in name server for the topic: {topic}")]
     Topic { topic: String, modified: Index },
     #[error("no config item, namespace: {namespace} key: {key}")]
@@ -54,7 +54,7 @@ pub enum Unavailable {
     ExpiryUndecided,
     #[error("other changes have kept this one from being made; retry")]
     Contended,
-    /// This replica has no data yet, so that it must not say that something does not exist.
+    /// This replica has no data yet, so it must not answer that something does not exist.
     #[error("this replica has not received the cluster's tables yet")]
     #[strum(serialize = "not-fed")]
     NoData,
@@ -130,7 +130,7 @@ pub enum ServiceError {
     /// Nothing was done.
     #[error(transparent)]
     Unavailable(#[from] Unavailable),
-    /// It may have happened, at most once.
+    /// The call may have taken effect, at most once.
     #[error("outcome unknown: {detail}")]
     Unknown { detail: String },
     /// The caller may not do this. `is_known`: it has proved who it is.
@@ -260,7 +260,7 @@ impl ServiceError {
     pub(crate) fn wire(&self) -> WireError<'_> {
         let (status, reason) = match self {
             Self::Invalid { .. } => (400, "invalid"),
-            // As HTTP has it: a caller that has proved nothing may try again with a proof.
+            // In HTTP, 401 means that an unauthenticated caller may try again with credentials.
             Self::Unauthorized | Self::Denied { is_known: false, .. } => (401, "unauthorized"),
             Self::Denied { is_known: true, .. } => (403, "denied"),
             Self::NotFound(Missing::Topic { .. }) => (404, "no-such-topic"),
@@ -305,9 +305,8 @@ impl ServiceError {
         WireError { status, code, reason, field }
     }
 
-    /// What a response on 9876 says beside [`WireError::code`]. Where stock tools print, or people
-    /// look for, RocketMQ's own words, it is those (`DefaultRequestProcessor`,
-    /// `ClientRequestProcessor`).
+    /// The text that accompanies [`WireError::code`] on port 9876. It is RocketMQ's own wording where stock tools print
+    /// it or people search for it (`DefaultRequestProcessor`, `ClientRequestProcessor`).
     pub(crate) fn remark(&self) -> String {
         match self {
             Self::NotFound(Missing::Topic { .. }) => format!(

@@ -32,7 +32,7 @@
 //! | `access` | who may do what |
 //! | [`config`], `errors`, `answers`, `alarms` | settings, errors, what calls take and answer, what an operator should know |
 //! | `background_tasks`, `concurrency_limit`, `keyed_locks`, `tally`, [`open_files`] | tasks, bounds, locks, counters, open files |
-//! | `fake_log` | a log for tests that delays, refuses and forgets; in no release |
+//! | `fake_log` | a log for tests that delays, refuses and forgets; not part of a release |
 
 mod access;
 mod alarms;

@@ -21,7 +21,7 @@ use crate::reads::Reads;
 use crate::service::{AccessControl, DrainClocks, NameService, ServiceCounters, call_handler};
 use crate::topics::Topics;
 
-/// How many removals of registrations are kept for a slow listener.
+/// How many events of registrations, such as removals, are kept for a slow listener.
 const REMOVAL_EVENTS_MAX: usize = 16_384;
 
 /// A name service that waits for its log. [`Assembly::new`] makes the machine that the log is opened with, and

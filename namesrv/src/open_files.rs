@@ -14,7 +14,7 @@ pub struct OpenFiles {
 }
 
 impl OpenFiles {
-    /// The files of this process. Only Linux tells; elsewhere this is None.
+    /// Counts the open files of this process. This works only on Linux; elsewhere it returns `None`.
     pub fn now() -> Option<Self> {
         let max = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
         // The directory that is being listed is an open file itself.
@@ -30,7 +30,7 @@ mod tests {
     #[cfg(target_os = "linux")]
     #[test]
     fn a_file_that_is_opened_is_counted() {
-        // Other tests of this process open and close files too, so it takes many to see them.
+        // Other tests of this process open and close files too, so only many files change the count reliably.
         let before = OpenFiles::now().expect("Linux tells");
         let files: Vec<_> =
             (0..200).map(|_| fs::File::open("/proc/self/limits").expect("readable")).collect();

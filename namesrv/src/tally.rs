@@ -62,7 +62,7 @@ const RESPONSES: [i32; 7] = [
 /// The connections are spread over this many shards.
 const SHARDS: usize = 16;
 
-/// One place for each known code, and one for all others or no answer.
+/// Counters by request code and response code. The last slot of each is for all other codes, or for no answer.
 type Answered = [[AtomicU64; RESPONSES.len() + 1]; REQUESTS.len() + 1];
 
 #[derive(Debug, SmartDefault)]
@@ -84,14 +84,14 @@ pub(crate) struct Tally {
 }
 
 impl Tally {
-    /// A request of this connection was answered with this code. `None` means that there was no answer.
+    /// Counts a request of this connection with its response code. `None` means that there was no answer.
     pub(crate) fn answered(&self, connection: u64, request: i32, response: Option<i32>) {
         let response = response.map_or(RESPONSES.len(), |code| place(&RESPONSES, code));
         let shard = &self.shards[(connection % SHARDS as u64) as usize];
         shard.answered[place(&REQUESTS, request)][response].fetch_add(1, Ordering::Relaxed);
     }
 
-    /// A request that could not be answered at once took this long.
+    /// Records the duration of a request that could not be answered at once.
     pub(crate) fn waited(&self, request: i32, elapsed: Duration) {
         // The upper bounds of the buckets go from 0.25 ms to about 4 s.
         let new = || Histogram::new(exponential_buckets(0.000_25, 2.0, 15));

@@ -1,4 +1,4 @@
-//! The bytes of a backup: frames that are each checked before anybody looks into them.
+//! The file format of a backup: frames, each of which is checked before its content is parsed.
 //!
 //! ```text
 //! file  = "SIGNPOST BACKUP\n" | format: 4 bytes | frames | an empty frame
@@ -17,7 +17,7 @@ const MAGIC: &[u8; 16] = b"SIGNPOST BACKUP\n";
 /// The format that this release writes and reads.
 const FORMAT: u32 = 1;
 
-/// The file with these frames, none of which is empty, piece by piece.
+/// Encodes a backup file, with one piece for each frame. None of `frames` may be empty.
 pub(super) fn encode(frames: impl Iterator<Item = Vec<u8>>) -> impl Iterator<Item = Vec<u8>> {
     let mut hash = Context::new(&SHA256);
     let mut beginning = [&MAGIC[..], &FORMAT.to_le_bytes()].concat();
@@ -57,7 +57,7 @@ impl<R: Read> FrameReader<R> {
         }
     }
 
-    /// The content of the next frame. `None` means that this was the last one, and the file ends with it.
+    /// The content of the next frame. `None` means that it is the empty last frame, and that no bytes follow it.
     pub(super) fn next_frame(&mut self) -> Result<Option<Vec<u8>>, BackupError> {
         let damaged = BackupError::Damaged { from: self.position };
         let length = u32::from_le_bytes(self.array()?) as usize;

@@ -48,9 +48,9 @@ pub enum Source {
 pub struct Origin {
     pub cluster: Uuid,
     pub cluster_name: String,
-    /// The replica that had them.
+    /// The replica that the tables were read from.
     pub replica: NodeId,
-    /// The log index up to which they are applied.
+    /// The last log index that was applied to the tables.
     pub index: Index,
     pub source: Source,
 }
@@ -61,7 +61,7 @@ pub struct Origin {
 pub struct Header {
     #[serde(flatten)]
     pub origin: Origin,
-    /// When they were read, in ms since 1970, by the clock of that machine.
+    /// When the tables were read, in ms since 1970, by the clock of the machine that read them.
     pub saved_at_ms: u64,
     /// The version of the cluster. A release must support it to read the tables.
     pub cluster_version: u32,
@@ -136,13 +136,13 @@ impl Backup {
         Ok((Self::new(origin, view.tables.clone()), replica))
     }
 
-    /// Its file, piece by piece. Each piece is made when it is asked for.
+    /// Encodes the backup as a file, piece by piece. Each piece is made when it is asked for.
     pub fn encode(&self) -> impl Iterator<Item = Vec<u8>> + Send + use<> {
         let header = serde_json::to_vec(&self.header).expect("made of names and numbers");
         frames::encode(std::iter::once(header).chain(self.tables.sections()))
     }
 
-    /// Reads a file to its end, and checks all of it: every byte, and that the tables fit together and to their digest.
+    /// Reads a whole file. Checks every byte, and that the tables are consistent and match their digest.
     pub fn read(file: impl Read) -> Result<Self, BackupError> {
         let mut frames = FrameReader::open(file)?;
         let header = frames.next_frame()?.unwrap_or_default();
@@ -153,7 +153,7 @@ impl Backup {
         }
         let (mut tables, index) = (RouteTables::new(), header.origin.index);
         let sections = std::iter::from_fn(|| frames.next_frame().transpose());
-        // Damage also makes `restore` fail. So it is reported first.
+        // A damaged frame also makes `restore` fail, so the frame's error is reported first.
         let restored = sections.process_results(|good| tables.restore(index, &mut good.fuse()))?;
         restored.map_err(BackupError::Content)?;
         if tables.cluster_version() != header.cluster_version || index > INDEX_MAX {
@@ -162,7 +162,7 @@ impl Backup {
         Ok(Self { header, tables })
     }
 
-    /// The signing keys that a replica with this secrets key cannot decrypt. Without a file these are all.
+    /// The signing keys that a replica with this secrets key cannot decrypt. Without a key file, all keys are returned.
     pub fn locked_keys(&self, secrets_key_file: Option<&Path>) -> Result<Vec<LockedKey>, String> {
         let key = secrets_key_file.map(SecretsKey::load).transpose()?;
         let access = self.tables.access();

@@ -104,7 +104,7 @@ pub struct FakeLog {
 }
 
 impl FakeLog {
-    /// The log of a replica that leads term 1 of three, and its name service. `change` adjusts the default settings.
+    /// The log and the name service of the leader of three replicas, in term 1. `change` adjusts the default settings.
     pub fn lead(id: NodeId, change: impl FnOnce(&mut NodeConfig)) -> (Arc<Self>, Arc<NameService>) {
         let mut config = NodeConfig::new(id, "test");
         change(&mut config);
@@ -212,12 +212,12 @@ impl FakeLog {
         self.state.lock().calls = calls;
     }
 
-    /// Sends calls to this replica, whichever they are for.
+    /// Delivers calls to `peer`, for every replica that has no handler of its own.
     pub fn set_peer(&self, peer: CallHandler) {
         self.state.lock().peer = Some(peer);
     }
 
-    /// Sends the calls for replica `to` to this one.
+    /// Delivers the calls for replica `to` to `peer`.
     pub fn set_peer_of(&self, to: NodeId, peer: CallHandler) {
         self.state.lock().peers.insert(to, peer);
     }
@@ -232,7 +232,7 @@ impl FakeLog {
         self.decide_at(0, decision)
     }
 
-    /// Decides a later one first.
+    /// Decides the held proposal at this position; 0 is the oldest.
     pub(crate) fn decide_at(&self, place: usize, decision: Decision) -> bool {
         if self.held() <= place {
             return false;
@@ -252,7 +252,7 @@ impl FakeLog {
         self.state.lock().proposed.clone()
     }
 
-    /// How many of them are expiries.
+    /// How many expiries were proposed.
     pub fn expiries(&self) -> usize {
         use RouteCommand::{Expire, ExpireAt};
         self.proposed().iter().filter(|one| matches!(one, Expire(_) | ExpireAt { .. })).count()

@@ -1,4 +1,4 @@
-//! Commands and replicas as tests have them.
+//! Sample commands and replicas for tests.
 
 use signpost_raft::machine::{Index, NodeId};
 use uuid::Uuid;
@@ -50,7 +50,7 @@ pub fn stock_master(name: &str, topics: &[&str]) -> Register {
     Register { protocol: Protocol::Remoting, claim: None, ..registration(name, 1, topics) }
 }
 
-/// The removal of whichever registration this broker has, by hand.
+/// An operator's removal of whichever registration this broker has.
 pub fn unregistration(key: BrokerKey) -> RouteCommand {
     RouteCommand::Unregister(Unregister { key, claim: None, epoch: None })
 }
@@ -65,14 +65,14 @@ pub fn put_kv(namespace: &str, key: &str, value: &str) -> RouteCommand {
     RouteCommand::PutKv { namespace, key, value, if_index: None }
 }
 
-/// A command that somebody has asked for.
+/// Wraps a command so that it names this identity as its caller.
 pub fn by(identity: Identity, command: RouteCommand) -> RouteCommand {
     let address = Some([10, 0, 0, 1].into());
     let caller = Caller { identity, role: AccessRole::Admin, address, call: "TEST".into() };
     RouteCommand::By { caller, time_ms: 0, command: Box::new(command) }
 }
 
-/// A voter whose HTTP is served there, and RocketMQ's protocol at `remoting-<id>`.
+/// A voter that serves HTTP at `http`, and RocketMQ's protocol at `remoting-<id>`.
 pub(crate) fn member(id: NodeId, http: &str) -> Member {
     Member {
         id,
@@ -84,7 +84,7 @@ pub(crate) fn member(id: NodeId, http: &str) -> Member {
     }
 }
 
-/// A follower in term 1 of a cluster whose members, from 1 on, serve HTTP there. It knows no leader.
+/// A follower in term 1 that knows no leader. The members have ids from 1 on, and `http` lists their HTTP addresses.
 pub(crate) fn status(node_id: NodeId, http: &[&str]) -> Status {
     Status {
         node_id,

@@ -1,4 +1,4 @@
-//! Why a topic has no route, or why its route is as it is. Only what the tables or their history prove is said.
+//! Why a topic has no route, or why its route is as it is. An explanation says only what the tables or their history prove.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -208,7 +208,7 @@ fn of_former_brokers(tables: &RouteTables, topic: &str) -> Vec<Finding> {
         }
         let is_former = |broker: &&str| tables.queue(topic, broker).is_none();
         let Some(broker) = event.broker().filter(is_former) else { continue };
-        // An event that does not name all its topics may be the cause. Then no older one can be called that.
+        // An event that does not name all its topics may be the cause. Then no older event can be reported as the cause.
         let is_latest = (is_named || event.is_cut()) && explained.insert(broker);
         if !(is_removal || is_latest && is_named) {
             continue;

@@ -20,7 +20,7 @@ use crate::routes::{Action, Event, RouteTables};
 /// How many topics an event names in an answer.
 const TOPICS_SHOWN: usize = 20;
 
-/// Which events are wanted. What is None does not matter.
+/// Which events are wanted. A field that is `None` matches every event.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Filter<'q> {
     pub(crate) kind: Option<&'q str>,

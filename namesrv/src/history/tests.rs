@@ -9,7 +9,7 @@ use crate::routes::command::{
     BrokerKey, DrainChange, Expire, ExpiryCause, QueueConfig, Register, RouteCommand, RouteOutcome,
 };
 
-/// Tables whose commands are asked for by `ops`, at 1,000 ms for each index.
+/// Tables whose commands come from the credential `ops`. The time of a command is its index times 1,000 ms.
 struct HistoryScene(View);
 
 impl HistoryScene {
@@ -56,7 +56,7 @@ impl HistoryScene {
         self.ask(RouteCommand::DeleteTopic { topic: "T".into(), cluster: None })
     }
 
-    /// As a replica has them that was started from a snapshot.
+    /// The same tables, restored from a snapshot.
     fn restored(&self) -> Self {
         let mut tables = RouteTables::new();
         tables.restore(self.0.applied, &mut self.0.tables.sections()).expect("its own");
@@ -67,7 +67,7 @@ impl HistoryScene {
         explain(&self.0.tables, topic, |drain| Duration::from_millis(drain.left_ms))
     }
 
-    /// `cause broker index` of each finding; what it lacks is `-`.
+    /// `cause broker index` of each finding; `-` stands for a missing part.
     fn causes(&self, topic: &str) -> Vec<String> {
         let short = |of: types::Finding| {
             let index = of.event.map_or("-".into(), |event| event.index.to_string());
@@ -83,7 +83,7 @@ impl HistoryScene {
 
 #[test]
 fn each_cause_is_named_with_its_change_also_after_a_snapshot() {
-    // Takes the causes that are found, whether the topic takes messages then, and what happens.
+    // The arguments are the expected causes, whether the topic is writable afterwards, and the changes to make.
     let check = |causes: &[&str], is_writable: bool, happen: fn(&mut HistoryScene) -> Index| {
         let mut scene = HistoryScene::new();
         happen(&mut scene);

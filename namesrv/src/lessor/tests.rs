@@ -1,4 +1,4 @@
-//! "How 7 is kept" (docs/GUARANTEES.md), line by line: each test fails when its line is taken out.
+//! Tests the rules of "How 7 is kept" (docs/GUARANTEES.md): each test fails when the code for its rule is removed.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -17,13 +17,13 @@ use crate::log::ProposeError;
 use crate::routes::command::{Claim, Register, RouteCommand, RouteOutcome};
 
 const TTL: Duration = Duration::from_secs(120);
-/// Between two scans, whatever the setting allows.
+/// The longest pause between two scans, whatever `--scan-interval` is.
 const SCAN: Duration = Duration::from_millis(800);
 /// A silent broker is gone this long after its ttl, with a second to spare.
 const SOON: Duration = Duration::from_secs(3);
 
 impl Scene {
-    /// Broker "a" has fallen silent, and the proposal of its expiry is held. Answers its epoch.
+    /// Broker "a" has fallen silent, and the proposal of its expiry is held. Also returns its epoch.
     async fn with_an_expiry_under_way() -> (Self, Index) {
         let scene = Self::new();
         let epoch = scene.add_broker("a").await;
@@ -58,7 +58,7 @@ impl Scene {
     }
 }
 
-/// Waits until it holds, and fails if that takes longer than `limit`.
+/// Waits until `holds` returns true, and fails if that takes longer than `limit`.
 async fn within(limit: Duration, holds: impl Fn() -> bool) {
     until_within(limit, "it holds", async || holds().then_some(()).ok_or("not yet")).await;
 }
@@ -90,7 +90,7 @@ async fn a_heartbeat_is_judged_after_a_round_begun_after_it_arrived() {
     scene.log.set_rounds(Rounds::Delay(Duration::from_millis(50)));
     let heartbeat = scene.heartbeat("a", epoch);
     sleep(Duration::from_millis(10)).await;
-    // Inherited: an expiry that this leader knows nothing of comes to be applied meanwhile.
+    // Meanwhile an expiry is applied that an earlier leader proposed, and that this leader knows nothing of.
     assert_eq!(scene.log.apply(expiry(master("a"), epoch)).outcome, RouteOutcome::Expired);
     assert_eq!(heartbeat.await.expect("no panic"), Err(ServiceError::Expired));
 }
@@ -110,7 +110,7 @@ async fn without_a_quorum_nothing_is_acknowledged_and_nobody_expires() {
 #[tokio::test(start_paused = true)]
 async fn what_was_overdue_at_one_scan_only_is_not_proposed() {
     let scene = Scene::new();
-    // Overdue at the scan 122.6 s after the start, and not yet at the one before.
+    // The lease is overdue at the scan 122.6 s after the start, and not yet at the one before.
     sleep(Duration::from_secs(2)).await;
     let epoch = scene.add_broker("a").await;
     sleep(Duration::from_secs(121)).await;
@@ -128,7 +128,7 @@ async fn a_new_term_gives_every_broker_its_full_ttl() {
     sleep(TTL - Duration::from_secs(1)).await;
     scene.log.begin_term(2, 2);
     sleep(Duration::from_millis(500)).await;
-    // Only the number tells: both changes may have come as one notification.
+    // Only the term number shows the new leadership: both changes may have come as one notification.
     scene.log.begin_term(3, 1);
     sleep(TTL - Duration::from_secs(1)).await;
     assert!(scene.is_alive("a"), "it may have renewed under the leader of term 2");
@@ -160,7 +160,7 @@ async fn a_paused_leader_takes_nobody_away_when_it_goes_on() {
     let kept = scene.add_broker("kept").await;
     scene.add_broker("silent").await;
     sleep(Duration::from_secs(1)).await;
-    // Everything in this process stands still, and all timers are due at once.
+    // This simulates a pause of the process: nothing runs, and then all timers are due at once.
     advance(3 * TTL).await;
     scene.keep("kept", kept);
     let resumed = Instant::now();
@@ -194,7 +194,7 @@ async fn a_short_ttl_is_looked_at_more_often() {
     sleep(Duration::from_secs(10)).await;
     let register = Register { lease_ttl_ms: 1_000, ..registration("a", 1, &["TopicA"]) };
     scene.register(register).await.expect("registered");
-    // The next scan may be that long away; those after it follow the ttl.
+    // The next scan may be `SCAN` away. Only later pauses are shortened to fit the ttl.
     let limit = Duration::from_secs(1) + SCAN + Duration::from_millis(300);
     within(limit, || !scene.is_alive("a")).await;
 }
@@ -266,8 +266,8 @@ async fn a_scan_without_a_round_breaks_the_succession() {
     let scene = Scene::new();
     sleep(Duration::from_secs(2)).await;
     scene.add_broker("a").await;
-    // Overdue from 122 s on; scans at 122.6 s, at 123.4 s without a quorum for all of its time, and
-    // at 125 s.
+    // The lease is overdue from 122 s on. Scans begin at 122.6 s, 123.4 s and 125 s, and the second one gets no quorum
+    // before its deadline.
     sleep(Duration::from_secs(121)).await;
     scene.log.set_rounds(Rounds::Hold);
     sleep(Duration::from_millis(1_500)).await;

@@ -1,7 +1,7 @@
 //! The connections of brokers to one replica: which are open, how others have ended, from which hosts they came, and
 //! when each broker was heard last. The functions are pure: `now` is an argument.
 //!
-//! This file takes in what happens on the connections. `knowledge` says what follows for a broker, and what the leader
+//! This file records what happens on the connections. `knowledge` says what follows for a broker, and what the leader
 //! and the other replicas must be told. `origins` says whether a load balancer may have closed a connection.
 
 mod knowledge;
@@ -169,7 +169,7 @@ impl ConnectionTable {
         let is_next_epoch = history.latest < Some(epoch);
         history.latest = history.latest.max(Some(epoch));
         let Some(connection) = self.connections.get_mut(&id) else {
-            // Another host than this connection's may be that of an earlier process.
+            // If the recorded host differs from this connection's, it may belong to an earlier process.
             let host = self.origins.of_ended(id).map(|(host, _)| host);
             history.listen_host.take_if(|known| is_next_epoch && Some(*known) != host);
             history.end(EndedConnections { last: id, epoch, by_broker: false, heard: now });
@@ -187,7 +187,7 @@ impl ConnectionTable {
                 history.listen_host = host;
                 is_news = true;
             } else if is_next_epoch && ![registered, host].contains(&history.listen_host) {
-                // An earlier process has listened there.
+                // The recorded host belongs to an earlier process.
                 history.listen_host = None;
             }
             if is_news {

@@ -18,7 +18,7 @@ const FIRST_RETRY_DIVISOR: u32 = 20;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct DisconnectedBroker {
-    /// Its live registration when the leader was told.
+    /// The epoch of the broker's live registration when the leader was told.
     epoch: Index,
     /// When the leader was told last.
     told: Instant,
@@ -179,7 +179,7 @@ impl Disconnected {
         }
     }
 
-    /// How long it takes to ask about all.
+    /// How long it takes to ask about all disconnected brokers, at `PAUSE_PER_BROKER` each.
     fn paced(&self) -> Duration {
         PAUSE_PER_BROKER * u32::try_from(self.brokers.len()).unwrap_or(u32::MAX)
     }

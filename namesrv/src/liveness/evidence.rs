@@ -100,9 +100,9 @@ pub(super) fn marker_key() -> BrokerKey {
 pub(crate) struct Observation {
     /// Its connections. `None` means that the replica did not answer.
     pub(crate) state: Option<ConnectionState>,
-    /// Empty for replicas of an earlier release.
+    /// The replica's answer to a probe. It is empty for replicas of an earlier release.
     pub(crate) probed: Probed,
-    /// `None` means that the replica may not dial there, or does not know how.
+    /// The result of dialling the broker. `None` means that the replica may not dial it, or does not support that.
     pub(crate) address: Option<Dialled>,
 }
 

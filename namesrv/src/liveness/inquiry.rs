@@ -223,7 +223,7 @@ impl NameService {
     }
 }
 
-/// Takes in what one replica has found out, in the order of the suspects.
+/// Records one replica's findings, which are in the order of the suspects.
 fn take_in(suspects: &mut [&mut Suspect], replica: NodeId, (probed, answered): Findings) {
     for (suspect, probed) in suspects.iter_mut().zip(probed) {
         let (host, address) = probed.dialled.unzip();

@@ -10,7 +10,7 @@
 //!
 //! | file | holds |
 //! | --- | --- |
-//! | this file | [`Liveness`]: what a replica keeps for this |
+//! | this file | [`Liveness`]: what one replica knows about the processes of brokers |
 //! | `connections` | the connections of brokers to this replica (pure) |
 //! | `others` | what the other replicas have said about their connections (pure) |
 //! | `report` | tells the leader which brokers have lost their connections |

@@ -69,12 +69,12 @@ impl OtherReplica {
 }
 
 impl OtherReplicas {
-    /// Whether this replica answers now.
+    /// Whether `replica` has answered the latest round of questions.
     pub(crate) fn answers(&self, replica: NodeId) -> bool {
         self.replicas.get(&replica).is_some_and(|of| !of.is_silent)
     }
 
-    /// Up to where the connections to this replica are known.
+    /// The cursor up to which the connections to `replica` are known here.
     pub(crate) fn cursor(&self, replica: NodeId) -> ChangeCursor {
         self.replicas.get(&replica).map(|of| of.known).unwrap_or_default()
     }
@@ -99,13 +99,13 @@ impl OtherReplicas {
         }
     }
 
-    /// The host where the process of this epoch listens, if one of them knows it.
+    /// The host where the process of this epoch listens, if another replica knows it.
     pub(crate) fn listen_host(&self, key: &BrokerKey, epoch: Index) -> Option<IpAddr> {
         let told = self.replicas.values().filter_map(|of| of.brokers.get(key));
         told.filter(|told| told.epoch >= epoch).find_map(|told| told.listen_host)
     }
 
-    /// Whether one of them says that this broker listens at this host.
+    /// Whether another replica says that this broker listens at this host.
     pub(crate) fn is_listen_host(&self, key: &BrokerKey, host: IpAddr) -> bool {
         let mut told = self.replicas.values().filter_map(|of| of.brokers.get(key));
         told.any(|told| told.listen_host == Some(host))

@@ -26,7 +26,7 @@ use crate::service::request::Request;
 const DIALS_AT_ONCE: usize = 512;
 /// The pause between two questions about new connections.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// How long a replica has to answer one of those.
+/// How long a replica has to answer a question about new connections.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
 /// How many brokers are in one answer. The others are in the next one.
 const BROKERS_MAX: usize = 4_096;

@@ -69,8 +69,8 @@ impl NameService {
         }
     }
 
-    /// Brokers that have lost their connection to this replica. And brokers that have no connection here, and had one
-    /// to a replica that has ended or does not answer.
+    /// Returns two lists: brokers that have lost their connection to this replica, and brokers that have no connection
+    /// here but had one to a replica that has ended or does not answer.
     fn take_unreported(&self) -> (RenewedEpochs, RenewedEpochs) {
         let view = self.published.load();
         let mut connections = self.liveness.connections.lock();

@@ -12,7 +12,7 @@ use super::forms::{self, RouteForm};
 use crate::machine::View;
 use crate::routes::Name;
 
-/// What a topic costs beside its bytes: key, links and counters, roughly.
+/// The approximate memory that a cached topic needs besides its encoded routes: key, pointers and counters.
 const ENTRY_OVERHEAD_BYTES: usize = 256;
 
 /// The encoded routes of one replica. When it is full, the oldest topics go first.

@@ -12,8 +12,8 @@ const SYNC_MEMBER_PREFIX: &str = "rmq_sys_SYNC_BROKER_MEMBER_";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct RouteForm {
-    /// With bare integer keys, as stock name servers answer clients before 4.9.4; else standard
-    /// JSON.
+    /// Whether integer keys are unquoted, as in stock name servers' answers to clients before 4.9.4. Otherwise the form
+    /// is standard JSON.
     pub(crate) legacy: bool,
     /// If a group has no master, its slave with the lowest id is shown under the master's id 0 (the acting master).
     pub(crate) acting_master: bool,

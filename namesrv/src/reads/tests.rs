@@ -1,4 +1,4 @@
-//! What `tests/http_api` does not show of reads: that has most of their tests.
+//! Most tests of reads are in `tests/http_api`. These cover what is not visible there.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,7 +26,7 @@ impl Scene {
         tokio::spawn(async move { service.reads().routes(&["T".to_owned()], &read, wait).await })
     }
 
-    /// The same with a wait of up to 30 s for a change after `index`.
+    /// Like `route`, but waits up to 30 s for a change after `index`.
     fn wait(&self, consistency: Consistency, index: Index) -> Reading {
         let until = Instant::now() + Duration::from_secs(30);
         self.route(consistency, Some(WaitForChange { index, until }))

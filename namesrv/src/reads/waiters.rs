@@ -205,7 +205,7 @@ mod tests {
         }
         until_true("all wait", || waiters.count() == MULTITUDE).await;
         waiters.wake(["T"]);
-        // Called once more before all are woken: nobody is woken twice for it, and nobody is forgotten.
+        // A second call comes before all reads are woken. It must not wake any read twice, or make one be forgotten.
         waiters.wake(["T"]);
         let (mut seen, mut steps) = (0, 0);
         while seen < MULTITUDE as u64 {

@@ -1,5 +1,5 @@
-//! Registrations are compared at the leader with the last registered content: what says nothing
-//! new writes nothing, and what differs is written alone.
+//! The leader compares a registration with the last registered content. An unchanged registration writes nothing, and a
+//! changed one writes only the difference.
 
 use std::time::Duration;
 
@@ -77,7 +77,7 @@ async fn what_moved_while_it_was_compared_is_compared_anew() {
     scene.log.set_proposals(Proposals::Hold);
     let change = tokio::spawn(scene.register(registration("a", 5, &["A", "B"])));
     scene.until_held(1).await;
-    // Another leader's write of this broker, inherited: the base is no longer what it was.
+    // An earlier leader's write of this broker is applied first, so the base has changed.
     scene.log.apply(RouteCommand::Register(registration("a", 2, &["C"])));
     scene.log.set_proposals(Proposals::Apply);
     scene.log.decide(Decision::Apply);
@@ -161,7 +161,7 @@ async fn a_stock_broker_begins_anew_only_where_its_former_connection_renewed_the
     let first = register(None).await;
     assert_eq!(first.content_digest, None, "what a write made of the content is not known yet");
     let epoch = first.registered.epoch;
-    // Another replica's connection, one that knows of an older epoch, and one of a later.
+    // The cases: a connection to another replica, one that knows an older epoch, and one that knows a later epoch.
     for former in [None, Some(epoch - 1), Some(epoch + 9)] {
         let joined = register(former).await;
         assert_eq!((joined.registered.epoch, joined.registered.changed), (epoch, false));
@@ -182,7 +182,7 @@ async fn a_successor_that_somebody_else_began_first_is_joined() {
     scene.log.set_proposals(Proposals::Hold);
     let late = tokio::spawn(scene.register_stock(stock_master("a", &["A", "B", "C"]), Some(epoch)));
     scene.until_held(1).await;
-    // Through another leader, whose entries this one inherits before its own is applied.
+    // The next epoch begins through an earlier leader's entry, which is applied before the held proposal.
     let claim = Some(Claim { incarnation: 2, seq: 1 });
     let successor = Register { claim, ..stock_master("a", &["A", "B"]) };
     let begun = scene.log.apply(RouteCommand::Register(successor));

@@ -33,7 +33,7 @@ pub(crate) struct AccessControl {
     log_limit: LogLimit,
 }
 
-/// Whoever has an AccessKey, and the key with which its signatures must be checked.
+/// The owner of an AccessKey, and the key with which its signatures must be checked.
 type Signer = (Identity, Arc<SigningKey>);
 
 impl NameService {
@@ -145,7 +145,7 @@ impl AccessControl {
         self.published.peek().tables.admit_caller(identity, need).is_ok()
     }
 
-    /// What this replica alone knows. `forget`: it forgets the refused calls.
+    /// This replica's refused calls and problems. With `forget`, it then forgets the refused calls.
     pub(super) fn report(&self, forget: bool) -> ReplicaAccess {
         let mut refused = self.refused.lock();
         let calls = refused.list(Instant::now());
@@ -177,10 +177,9 @@ impl AccessControl {
     }
 }
 
-/// Returns the error for a refused call.
 fn refusal(identity: &Identity, need: &Need<'_>, call: &str, denial: &Denial) -> ServiceError {
     match (need, identity) {
-        // The replica's token is always enough for these.
+        // The replica's admin token is always enough for these calls, and this error says so.
         (Need::AdminAlways, Identity::Anonymous) => ServiceError::Unauthorized,
         _ => ServiceError::denied(identity, call, denial),
     }
@@ -188,7 +187,7 @@ fn refusal(identity: &Identity, need: &Need<'_>, call: &str, denial: &Denial) ->
 
 /// Finds the identity that belongs to a proof.
 impl AccessControl {
-    /// Whoever has this AccessKey. `None` means nobody, so that a caller who signs with it is anonymous.
+    /// The owner of this AccessKey. `None` means that it has none, so a caller who signs with it is anonymous.
     ///
     /// # Errors
     /// This replica cannot check the signature, because it lacks the key that decrypts the secret.
@@ -209,7 +208,7 @@ impl AccessControl {
         self.published.peek().tables.access().holder_of_token(&token_hash(token))
     }
 
-    /// Whoever has a certificate with one of these DNS names, which the trusted authority must have issued.
+    /// The owner of a certificate with one of these DNS names. The trusted authority must have issued the certificate.
     pub(crate) fn holder_of_certificate(&self, names: &[String]) -> Option<Identity> {
         self.published.peek().tables.access().holder_of_certificate(names)
     }

@@ -36,7 +36,7 @@ impl NameService {
     ) -> Result<Written, ServiceError> {
         self.require_finished_upgrade()?;
         self.check_change(&change)?;
-        // This shows no secret.
+        // The debug form of a change shows no secret.
         let shown = format!("{change:?}");
         let command = RouteCommand::ChangeAccess(change);
         let written = self.proposals.write(caller, command, None, deadline).await?;
@@ -118,7 +118,7 @@ impl NameService {
                 }
             }
             AccessChange::SetBrokersKey(Some(BrokersKey { access_key, secret })) => {
-                // The brokers decide which keys they take.
+                // `SHIPPED_SECRET` is allowed here, because the brokers decide which keys they accept.
                 check_key("", access_key, secret).map(drop)
             }
             AccessChange::RemoveCredential { .. }

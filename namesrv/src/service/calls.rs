@@ -224,7 +224,7 @@ impl NameService {
                     .into()
             }
             Request::PutTopic { topic, brokers } => {
-                // This comes from request 217, or from a follower of the first release.
+                // This comes from `REGISTER_TOPIC_IN_NAMESRV`, or from a follower of the first release.
                 let (term, _no_deletion) = self.hold_off_deletions(deadline).await?;
                 self.topics.refuse_if_deleted(&topic, &brokers)?;
                 let command = RouteCommand::PutTopic { topic, brokers };
@@ -261,7 +261,7 @@ impl NameService {
             Request::FinishUpgrade => self.lead_finish_upgrade(caller, deadline).await?.into(),
 
             Request::CallGroup { cluster, name, call } => {
-                // It is rare and large, and would make the future of every write larger.
+                // This future is boxed: it is large and rarely needed, and would enlarge the future of every write.
                 Box::pin(self.lead_group_call(caller, (cluster, name), call, deadline)).await?
             }
             Request::Groups(names) => {

@@ -22,9 +22,9 @@ use crate::routes::command::{BrokerName, DrainChange, Name, RouteCommand};
 use crate::routes::{Drain, RouteTables};
 use crate::topics::is_of_brokers;
 
-/// Between two looks at the drains.
+/// The pause between two checks of the drains.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
-/// Between two log entries that say how much of a drain is left.
+/// The time between two log entries that say how much of a drain is left.
 const COUNT_INTERVAL: Duration = Duration::from_secs(60);
 /// For how long after its caller's deadline a proposed change may keep other changes of drains waiting.
 const OUTCOME_WITHIN: Duration = Duration::from_secs(60);
@@ -32,14 +32,14 @@ const OUTCOME_WITHIN: Duration = Duration::from_secs(60);
 /// What a replica knows of drains beside the tables.
 #[derive(Debug, Default)]
 pub(crate) struct DrainClocks {
-    /// When each drain was as its row says, by the index at which it was counted.
+    /// The instant at which each drain had the `left_ms` of its row, by the log index at which it was counted.
     counted: Mutex<BTreeMap<Index, Instant>>,
     /// Drains begin one at a time. Otherwise two brokers could each leave a topic to the other.
     beginning: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl DrainClocks {
-    /// How long ago a drain was counted, or this replica has first seen that.
+    /// How long ago this replica counted the drain, or first saw its latest count.
     fn age(&self, drain: &Drain) -> Duration {
         self.counted.lock().entry(drain.counted).or_insert_with(Instant::now).elapsed()
     }

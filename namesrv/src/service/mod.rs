@@ -93,7 +93,7 @@ pub struct NameService {
     pub(crate) topics: Topics,
     /// Elects the masters of broker groups.
     pub(crate) controller: Controller,
-    /// The requests of RocketMQ's protocol, counted.
+    /// Counts the requests of RocketMQ's protocol.
     pub(crate) tally: Arc<Tally>,
     pub(crate) stop: CancellationToken,
     pub(crate) background: BackgroundTasks,
@@ -148,7 +148,7 @@ impl NameService {
         self.alarms.set(CERTIFICATE_ENDS, problem);
     }
 
-    /// The same for the alarm about missing files in this replica's data directory.
+    /// Raises the alarm about missing files in this replica's data directory. `None` ends the alarm.
     pub fn set_data_alarm(&self, problem: Option<String>) {
         self.alarms.set(DATA_MISSING, problem);
     }
@@ -170,7 +170,7 @@ impl NameService {
         self.background.tracker.wait().await;
     }
 
-    /// What it has done since start, and what it is doing now.
+    /// Some of this replica's metrics, for tests.
     pub fn counters(&self) -> Counters {
         let (_, brake_holds) = self.lessor.gauges();
         let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);

@@ -21,7 +21,7 @@ const MOVE_TIMEOUT: Duration = Duration::from_secs(5);
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 
-/// An election or a restart of the other replicas is over by then, so a later failure is logged as a warning.
+/// Once the pause is longer than this, an election or a restart of the others is over, so failures are logged as warnings.
 const PAUSE_USUAL: Duration = Duration::from_secs(1);
 
 impl NameService {
@@ -67,7 +67,7 @@ impl NameService {
         if *leader == Some(*node_id) {
             return self.execute_here(None, request, deadline).await;
         }
-        // A leader that looks for this replica at its former address is not known here. So all others are asked, and
+        // A leader that dials this replica's former address is not known here. So all other members are asked, and
         // the answer of the one that leads counts.
         let others = members.iter().map(|member| member.id).filter(|id| id != node_id);
         let asked = others.map(|id| self.send(id, request.clone(), deadline));

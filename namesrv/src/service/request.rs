@@ -84,7 +84,7 @@ pub(crate) enum Request {
     RenewWithIdentity(Vec<RenewalWithIdentity>),
     /// Changes who may do what.
     ChangeAccess(AccessChange),
-    /// Changes what happens to calls that the rules do not allow, after a look at what would be refused.
+    /// Changes what happens to calls that the rules do not allow, after checking which calls would be refused.
     ChangeMode(ModeChange),
     /// Raises the version of the cluster, if all members support it.
     FinishUpgrade,
@@ -101,7 +101,7 @@ pub(crate) enum Request {
     CallableAt(BrokerKey, IpAddr),
     /// A call about a broker group. Some requests do not name its cluster.
     CallGroup { cluster: Option<ClusterName>, name: BrokerName, call: GroupCall },
-    /// Asks for these groups, or all. The asking replica has judged the reader.
+    /// Asks for these groups, or all. The asking replica has checked the caller's right to read.
     Groups(Option<BTreeSet<BrokerName>>),
     /// Asks what a replica has heard of these groups. Every replica answers this and the next one for itself.
     HeardOfGroups(Vec<BrokerName>),
@@ -220,7 +220,7 @@ impl Request {
         })
     }
 
-    /// For logs.
+    /// The request's name, for logs and error messages.
     pub(crate) fn name(&self) -> &'static str {
         match self {
             Self::By { request, .. } => request.name(),

@@ -15,7 +15,7 @@ use crate::errors::{ServiceError, Unavailable};
 pub(crate) struct SigningSecrets {
     key: Option<SecretsKey>,
     decrypted: ArcSwap<DecryptedSecrets>,
-    /// Held while they are decrypted anew.
+    /// Held while the secrets are decrypted anew.
     decrypting: Mutex<()>,
 }
 
@@ -24,7 +24,7 @@ struct DecryptedSecrets {
     table: Arc<AccessTable>,
     by_access_key: BTreeMap<String, (SealedSecret, Arc<SigningKey>)>,
     brokers_key: Option<Arc<SigningKey>>,
-    /// Why some are missing.
+    /// Why some secrets could not be decrypted.
     problem: Option<String>,
 }
 
@@ -44,7 +44,7 @@ impl SigningSecrets {
         self.decrypted.store(Arc::new(self.decrypt_all(latest())));
     }
 
-    /// Why this replica cannot decrypt all of them.
+    /// Why this replica cannot decrypt all secrets.
     pub(super) fn problem(&self) -> Option<String> {
         self.decrypted.load().problem.clone()
     }

@@ -169,7 +169,7 @@ impl LockedTopic<'_> {
         let topic = self.topic;
         let (names, away) = told_of_deletion(tables, topic, &self.left);
         let reaches = self.reaches(tables, names.iter().collect()).await;
-        // One of these may come back before the deletion is remembered for it.
+        // An absent broker may come back before the deletion is remembered for it.
         away.iter().for_each(|name| self.set_override(name, TopicOverride::IgnoredIfCallable));
         // Until a broker has confirmed the deletion, the topic is ignored in its registrations. That is not so for
         // brokers that were registered by hand, as far as is known.
@@ -224,7 +224,7 @@ impl LockedTopic<'_> {
         names.into_iter().cloned().zip(reaches).collect()
     }
 
-    /// Has these brokers do what is left to do, all at once, and removes it from `todos`. Returns why something is left.
+    /// Sends all brokers their changes at once, and removes the confirmed ones from `todos`. Returns why others are left.
     async fn tell_brokers(&self, todos: &mut Todos, reaches: &Reaches) -> Reasons {
         let telling = todos.iter_mut().map(|(name, todo)| async move {
             Some((name.clone(), self.tell_broker(name, todo, &reaches[name]).await.err()?))

@@ -31,9 +31,9 @@ pub(super) type StockBrokers = HashMap<SocketAddr, Arc<Registration>>;
 pub(super) enum Reach {
     /// The replicas may call it at this address.
     Calls(SocketAddr),
-    /// They may not call it. It has registered over HTTP: an embedded broker asks what to do.
+    /// The replicas may not call it, for this reason. It has registered over HTTP: an embedded broker asks what to do.
     Asks(String),
-    /// They may not call it, and it does not ask.
+    /// The replicas may not call it, for this reason, and it does not ask.
     Closed(String),
     /// It has no master now.
     Away,
@@ -76,7 +76,8 @@ pub(crate) fn told_of_deletion(
 ) -> (BTreeSet<BrokerName>, BTreeSet<BrokerName>) {
     let mut names = holders(tables, topic);
     if !has_legal_characters(topic) {
-        // Request 217 can route such a name to a broker that cannot have it, and would never confirm its deletion.
+        // `REGISTER_TOPIC_IN_NAMESRV` can route such a name to a broker that cannot have it, and that would never confirm
+        // its deletion.
         names.retain(|name| {
             tables.registrations_of(name).any(|live| live.content.get(topic).is_some())
         });

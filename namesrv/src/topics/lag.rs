@@ -31,10 +31,10 @@ const KEPT_FOR: Duration = Duration::from_secs(5);
 const PATIENCE: Duration = Duration::from_secs(2);
 /// No larger answer is read. This is enough for about 40,000 queues.
 const BODY_BYTES_MAX: usize = 8 << 20;
-/// This much is kept of a name or a remark.
+/// Names and remarks are cut to this many characters.
 const TEXT_CHARS_MAX: usize = 512;
 
-/// A group in a topic, on one broker.
+/// The lag of one consumer group in one topic, on one broker.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct GroupLag {
     pub(crate) group: String,
@@ -43,17 +43,17 @@ pub(crate) struct GroupLag {
     pub(crate) messages: u64,
 }
 
-/// What a broker has told, or why it has not.
+/// The lags that a broker has reported, or why there are none.
 pub(crate) type BrokerLags = Arc<Result<Vec<GroupLag>, String>>;
 
 /// The last answers, by broker name. The lock is held while brokers are asked.
 pub(super) type RecentLags = tokio::sync::Mutex<BTreeMap<String, (Instant, BrokerLags)>>;
 
 impl NameService {
-    /// What the masters of the first [`BROKERS_MAX`] of these names tell, in the same order.
+    /// The lags that the masters of the first [`BROKERS_MAX`] of these names report, in the same order.
     ///
     /// # Errors
-    /// Other callers have kept this replica asking until the deadline.
+    /// Other callers held the lock until the deadline.
     pub(crate) async fn lags(
         &self,
         tables: &RouteTables,

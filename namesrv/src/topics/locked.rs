@@ -29,7 +29,7 @@ use crate::service::NameService;
 
 /// How long brokers have to confirm a change. A stock broker registers with all name servers first.
 const PATIENCE: Duration = Duration::from_secs(2);
-/// How much of the caller's time is kept for what comes after the brokers.
+/// How much of the caller's time is reserved for the work that follows the calls to the brokers.
 const RESERVE: Duration = Duration::from_millis(500);
 /// Another leader may have changed the topic since it was locked. The work has to begin again.
 const REPLACED: Unavailable = Unavailable::NotLeader { leader: None };
@@ -126,14 +126,14 @@ impl<'s> LockedTopic<'s> {
         }
     }
 
-    /// Until when brokers may confirm.
+    /// The deadline by which brokers must confirm a change.
     pub(super) fn patience(&self) -> Instant {
         let now = Instant::now();
         let left = self.deadline.saturating_duration_since(now);
         now + PATIENCE.min(left.saturating_sub(RESERVE.min(left / 4)))
     }
 
-    /// Has one broker do what is left to do, and removes what it has done from `todo`.
+    /// Sends one broker the changes in `todo`, and removes those that it confirms.
     ///
     /// # Errors
     /// Why something is left, and what happens next.
@@ -218,8 +218,8 @@ impl<'s> LockedTopic<'s> {
     ) -> Result<RemotingCommand, String> {
         let key = self.service.access.secrets.brokers_key();
         let client = self.service.topics.client.signing_with(key);
-        // A call may arrive late, on a connection that was given up. By the name cluster and its log index, an embedded
-        // broker ignores a change that is older than what it has done.
+        // A call may arrive late, on a connection that was given up. The name cluster's id and the log index let an
+        // embedded broker ignore a change that is older than what it has done.
         let cluster = self.service.log.status().cluster.map(|uuid| uuid.to_string());
         let ext = ext.with(CHANGE_INDEX, index).with(CHANGE_CLUSTER, cluster.unwrap_or_default());
         let command = RemotingCommand::request(code).with_ext(ext);

@@ -14,13 +14,13 @@
 //! | `settings` | a change keeps what it does not name (pure) |
 //! | `system` | topics that nobody may change (pure) |
 //! | `holders` | the brokers that a change concerns, and whether replicas may call them |
-//! | `locked` | one topic while it is changed: the calls to its brokers (17, 215), and writes of its pending row |
-//! | [`lag`] | asks brokers how far their consumer groups are behind (317) |
+//! | `locked` | one topic while it is changed: the calls to its brokers, and writes of its pending row |
+//! | [`lag`] | asks brokers how far their consumer groups are behind |
 //! | [`pending`] | what brokers have not confirmed yet, as replicated rows (pure) |
 //! | `worker` | tells the brokers again when they are back |
 //!
 //! While a broker is called, no lock is held that its registration needs: a stock broker registers, and waits for the
-//! answer, before it answers 17. Only changes of the same topic wait for one another.
+//! answer, before it answers `UPDATE_AND_CREATE_TOPIC`. Only changes of the same topic wait for one another.
 
 mod change;
 mod holders;

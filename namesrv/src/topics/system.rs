@@ -6,7 +6,7 @@ use signpost_remoting::message::{DEAD_LETTER_PREFIX, FORBIDDEN_TOPICS, RETRY_PRE
 use crate::errors::ServiceError;
 use crate::routes::RouteTables;
 
-/// These are the system topics beside [`FORBIDDEN_TOPICS`].
+/// The system topics that are not in [`FORBIDDEN_TOPICS`].
 const SYSTEM: [&str; 5] = [
     "TBW102",
     "BenchmarkTest",

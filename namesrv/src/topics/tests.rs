@@ -38,7 +38,7 @@ struct Broker {
     deletes: bool,
     /// Its answer to the question whether it has a topic.
     lookup_code: i32,
-    /// It takes only what this key has signed.
+    /// It accepts only requests that this key has signed.
     key: Option<SigningKey>,
     /// Before it answers, another replica leads this log for one term, and applies this command.
     meanwhile: Option<(Arc<FakeLog>, RouteCommand)>,
@@ -50,7 +50,7 @@ impl Handler for Broker {
         let topic = field("topic").expect("mandatory");
         assert!(field("bname").is_some(), "an embedded broker checks that it is meant: {asked:?}");
         if asked.code == request::UPDATE_AND_CREATE_TOPIC {
-            // Without these stock brokers refuse it, or fail.
+            // Without these fields, stock brokers refuse the request or fail.
             for mandatory in ["defaultTopic", "readQueueNums", "perm", "topicFilterType", "order"] {
                 assert!(field(mandatory).is_some(), "{mandatory}: {asked:?}");
             }
@@ -86,19 +86,19 @@ impl Scene {
         scene
     }
 
-    /// Has a broker registered at this address.
+    /// Registers a broker at this address.
     fn register_at(&self, name: &str, address: SocketAddr, topics: &[&str]) {
         self.log.apply(RouteCommand::Register(registered(name, 1, address, topics)));
     }
 
-    /// Starts this broker, and has it registered as "a".
+    /// Starts this broker, and registers it as "a".
     async fn start(&self, broker: Broker, topics: &[&str]) -> (SocketAddr, Arc<Broker>) {
         let (address, broker) = listen("127.0.0.1:0", broker).await;
         self.register_at("a", address, topics);
         (address, broker)
     }
 
-    /// Has "a" registered at an address where nobody listens.
+    /// Registers "a" at an address where nobody listens.
     fn register_unreachable(&self, topics: &[&str]) -> SocketAddr {
         let address = std::net::TcpListener::bind("127.0.0.1:0").and_then(|port| port.local_addr());
         let address = address.expect("a free port");
@@ -184,7 +184,7 @@ async fn deleted_stays_deleted_until_the_broker_is_back_and_has_confirmed_it() {
     assert!(changed.missing[0].reason.contains("gets the change when it is back"), "{changed:?}");
     assert!(scene.is_pending());
 
-    // Whatever it registers, also as another process.
+    // The topic stays deleted although the broker registers it again, even as a new process.
     for incarnation in [1, 2] {
         let mut register = registered("a", 2, address, &["T", "U"]);
         register.claim.as_mut().expect("named").incarnation = incarnation;
@@ -348,7 +348,7 @@ async fn a_broker_that_asks_has_its_full_time_for_each_change() {
     }
     sleep(Duration::from_millis(100)).await;
     scene.register(registration("a", 2, &[])).await.expect("it has deleted the topic");
-    // Brokers that leave one after the other must not put off the leader's next look.
+    // Brokers that leave one after the other must not delay the leader's next check.
     for name in others {
         sleep(Duration::from_millis(500)).await;
         scene.log.apply(unregistration(master(name)));

@@ -1,4 +1,4 @@
-//! Tells the brokers again that have not confirmed a change of a topic. The leader does this at once when a broker
+//! Sends a topic's change again to the brokers that have not confirmed it. The leader does this at once when a broker
 //! registers, and then again and again while it is registered.
 
 use std::collections::BTreeMap;
@@ -23,14 +23,14 @@ use crate::routes::content::topic_hash;
 use crate::routes::{Registration, RegistrationEvent};
 use crate::service::NameService;
 
-/// The pause between two looks at the pending changes.
+/// The pause between two passes over the pending changes.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// This shorter pause applies after a registration. Each look reads all rows, so brokers that register together share one.
+/// This shorter pause applies after a registration. Each pass reads all rows, so brokers that register together share one.
 const INTERVAL_MIN: Duration = Duration::from_millis(50);
 /// The first and the longest pause before a broker that does not confirm is told again. The pause doubles each time.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
-/// How long one topic at one broker may take. Once a look has lasted this long, no broker gets a second topic in it.
+/// How long one topic at one broker may take. Once a pass has lasted this long, no broker gets a further topic in it.
 const DEADLINE: Duration = Duration::from_secs(5);
 const BROKERS_AT_ONCE: usize = 64;
 
@@ -119,7 +119,7 @@ impl NameService {
         }
     }
 
-    /// Whether a change can be forgotten that is pending for a broker that cannot be called.
+    /// Whether a pending change for a broker that cannot be called may now be forgotten.
     fn is_wait_over(
         &self,
         name: &BrokerName,
@@ -185,8 +185,8 @@ impl NameService {
     }
 }
 
-/// Whether an embedded broker has done what it was told, by what it has registered since. What it had registered
-/// before may have looked the same.
+/// Whether an embedded broker's registration shows that it has made the change. A put counts only in a registration
+/// that began after it, because an earlier one may have looked the same.
 fn has_obeyed(master: &Registration, topic: &str, todo: &Todo) -> bool {
     match &todo.put {
         None => master.content.get(topic).is_none(),

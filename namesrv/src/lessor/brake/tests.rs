@@ -12,7 +12,7 @@ struct BrakeScene {
 }
 
 impl BrakeScene {
-    /// This many brokers that were just heard of.
+    /// A scene with this many brokers, whose leases have just been granted.
     fn of(brokers: usize) -> Self {
         let now = Instant::now();
         let mut leases = Leases::new(Duration::from_millis(300));

@@ -17,7 +17,7 @@ fn table(brokers: &[&str]) -> (Leases, Instant) {
     (leases, start)
 }
 
-/// The table as two scans a second apart would find it.
+/// The overdue leases that two scans, a second apart, would find.
 fn overdue_twice(leases: &mut Leases, now: Instant) -> Vec<(BrokerKey, Index)> {
     leases.overdue(now, |_| false);
     leases.overdue(now + seconds(1), |_| false)
@@ -28,7 +28,7 @@ fn the_run_is_measured_from_a_rounds_start_to_the_next_ones_end() {
     let (mut leases, start) = table(&["a"]);
     let quarter = TTL / 4;
     assert_eq!(leases.confirm(1, start + quarter, start + quarter), RoundEffect::Continued);
-    // It began in time and ended late: what lay between is unknown.
+    // This round began in time and ended late, so heartbeats may have been missed in between.
     let ended = start + 2 * quarter + Duration::from_millis(1);
     let after_gap = leases.confirm(1, start + quarter + seconds(1), ended);
     assert_eq!(after_gap, RoundEffect::AfterLongGap { extended: 1 });

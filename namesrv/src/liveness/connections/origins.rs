@@ -31,7 +31,7 @@ const VALID_FOR: Duration = Duration::from_secs(10);
 pub(super) struct Origins {
     /// By host, and by the time of their first request.
     open: BTreeSet<(IpAddr, Instant, ConnectionId)>,
-    /// With the time of the peer's FIN, if there was one.
+    /// The latest ended connections, each with its host and the time of the peer's FIN, if there was one.
     ended: VecDeque<(ConnectionId, IpAddr, Option<Instant>)>,
 }
 

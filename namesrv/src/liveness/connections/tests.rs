@@ -130,7 +130,7 @@ fn who_comes_back_before_the_leader_was_told_is_connected() {
     scene.arrive(2);
     assert!(scene.unreported().is_empty());
     assert_eq!(scene.state(), ConnectionState::Open);
-    // It goes again without having been heard: what the former connection left stands.
+    // The new connection ends without a renewal, so the state left by the former connection still holds.
     scene.table.ended(2, true, None);
     assert_eq!(scene.state(), ClosedByBroker { epoch: 50 });
     assert_eq!(scene.unreported(), [50]);
@@ -146,7 +146,7 @@ fn the_broker_must_have_closed_all_connections_that_renewed_an_epoch_in_any_orde
         scene.table.ended(2, !first, None);
         assert_eq!(scene.state(), ClosedOtherwise { epoch: 50 });
     }
-    // One of an earlier epoch has no say in a later one.
+    // A connection of an earlier epoch does not count for a later epoch.
     let mut scene = TableScene::joined(50);
     scene.table.ended(1, false, None);
     [(2, 60), (3, 60), (4, 50)].into_iter().for_each(|(id, epoch)| scene.join(id, epoch));
@@ -267,7 +267,7 @@ fn a_sweep_forgets_the_past_of_epochs_that_have_ended() {
 #[test]
 fn a_process_holds_what_it_renewed_first_unless_it_lives_on_with_a_later_epoch() {
     let mut scene = TableScene::joined(20);
-    // The process that follows it has begun one, and this one repeats itself before it ends.
+    // The next process has begun epoch 30, and the former process repeats its registration before it ends.
     scene.join(1, 30);
     assert_eq!(scene.own(1), Some(20));
     scene.now += SHUTDOWN_MAX;
@@ -296,7 +296,7 @@ fn a_former_master_does_not_speak_for_the_new_one() {
     scene.table.ended(2, true, None);
     assert_eq!(scene.state(), ClosedByBroker { epoch: 60 });
     assert_eq!(scene.unreported(), [60]);
-    // It is the master again.
+    // The former master is the master again.
     scene.address = ADDRESS;
     scene.join(1, 70);
     assert_eq!((scene.own(1), scene.state()), (Some(70), ConnectionState::Open));
@@ -352,7 +352,7 @@ fn its_listen_host_is_the_host_that_it_registered_and_came_from() {
     assert!(scene.listens_at(HOST), "as long as its epoch lives");
     scene.table.forget(&master("a"), 50);
     assert!(!scene.listens_at(HOST));
-    // Through a load balancer, or with another host's address.
+    // The broker connects through a load balancer, or registers another host's address.
     scene.register(2, elsewhere, ADDRESS, 60);
     assert!(!scene.listens_at(HOST) && !scene.listens_at(elsewhere));
 }
@@ -361,7 +361,7 @@ fn its_listen_host_is_the_host_that_it_registered_and_came_from() {
 fn a_connection_from_another_host_may_show_where_the_broker_listens() {
     let mut scene = TableScene::new();
     let balancer = IpAddr::from([10, 0, 0, 99]);
-    // It has registered a name, and the host of its connection is its own.
+    // The broker has registered a host name, and connects from its own host.
     scene.register(1, HOST, "broker.test:10911", 50);
     let listen_host = SocketAddr::new(HOST, 10911);
     assert_eq!((scene.probe(1), scene.probe(1)), (Some(listen_host), None), "once");
@@ -370,7 +370,7 @@ fn a_connection_from_another_host_may_show_where_the_broker_listens() {
     assert_eq!(scene.listen_host(50), Some(HOST));
     assert_eq!(scene.listen_host(60), None, "of another process nothing is known");
 
-    // The next process is elsewhere, behind a load balancer, which does not listen for it.
+    // The next process is elsewhere, behind a load balancer, which does not listen on the broker's port.
     scene.register(2, balancer, "other.test:10911", 60);
     assert_eq!(scene.listen_host(60), None);
     let at_balancer = SocketAddr::new(balancer, 10911);
@@ -380,7 +380,7 @@ fn a_connection_from_another_host_may_show_where_the_broker_listens() {
     scene.table.set_listen_host(1, &master("a"));
     assert_eq!(scene.listen_host(60), None, "an answer of the former process");
 
-    // Where a connection comes from the registered host nobody has to look.
+    // A connection that comes from the registered host needs no probe.
     scene.register(3, HOST, ADDRESS, 70);
     assert_eq!(scene.probe(3), None);
     assert_eq!(scene.listen_host(70), Some(HOST));

@@ -11,7 +11,7 @@ fn lost(epoch: Index) -> Option<ConnectionState> {
     Some(ConnectionState::ClosedOtherwise { epoch })
 }
 
-/// What the members say, the leader first.
+/// Judges what the members say. The first entry is the leader's.
 fn judge<const N: usize>(said: [(Option<ConnectionState>, Option<Dialled>); N]) -> Judgement {
     let mut evidence = Evidence::new(EPOCH, LEADER, LEADER..LEADER + N as NodeId);
     for (of, (state, address)) in evidence.by_replica.values_mut().zip(said) {
@@ -20,7 +20,7 @@ fn judge<const N: usize>(said: [(Option<ConnectionState>, Option<Dialled>); N]) 
     evidence.judge()
 }
 
-/// Only the leader could dial it, and was refused.
+/// Judges these connection states when only the leader could dial the broker, and was refused.
 fn by_connections<const N: usize>(states: [Option<ConnectionState>; N]) -> Judgement {
     let mut said = states.map(|state| (state, None));
     said[0].1 = REFUSED;
@@ -100,7 +100,7 @@ fn an_open_connection_that_has_missed_what_others_heard_is_a_dead_one() {
 fn who_refuses_the_only_one_that_may_dial_and_has_left_every_replica_is_gone() {
     for states in [
         [left(EPOCH), left(EPOCH), left(EPOCH)],
-        // One that never had a connection abstains.
+        // A replica that never had a connection counts neither for nor against.
         [left(EPOCH), UNSEEN, UNSEEN],
         [UNSEEN, left(EPOCH), left(EPOCH - 7)],
         [left(EPOCH), left(EPOCH - 7), lost(EPOCH - 1)],

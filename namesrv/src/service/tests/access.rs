@@ -21,7 +21,7 @@ fn replica(node_id: NodeId, key: Option<u8>) -> (Arc<FakeLog>, Arc<NameService>)
 }
 
 impl Pair {
-    /// Both have applied that the upgrade is finished, and that there is an administrator `ops`.
+    /// A pair in which both replicas know that the upgrade is finished, and that `ops` is an administrator.
     async fn secured() -> Self {
         let pair = Self::of(|node_id| replica(node_id, Some(1)));
         pair.leader_log.set_peer(call_handler(&pair.follower));
@@ -134,7 +134,7 @@ async fn the_rules_are_enforced_when_nobody_would_be_refused_any_more() {
         refused_with(refused, 401, "DELETE_TOPIC_IN_NAMESRV needs the role admin");
     }
     assert_eq!(pair.follower.counters().denied, 1);
-    // An endpoint that asks for too little does not get past the leader.
+    // If an endpoint checks for too few rights, the leader still refuses the call.
     let caller = admit(&pair.follower, &Need::Anyone).expect("anyone");
     let refused = caller.delete_topic("T".into(), None, deadline).await.expect_err("refused");
     refused_with(refused, 401, "needs the role admin");
