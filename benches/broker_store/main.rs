@@ -9,12 +9,12 @@
 //! | module | holds |
 //! | --- | --- |
 //! | [`sends`] | sends with synchronous and with asynchronous flush, and to a pair of brokers |
-//! | [`pulls`] | reading what is stored; from the send to the consumer |
-//! | [`stage`] | a broker with clients, a store without; one message |
-//! | [`raw`] | what they are measured beside |
+//! | [`pulls`] | read throughput, and the latency from a send to its consumer |
+//! | [`stage`] | the setup: a broker with clients, a store alone, and the message that is sent |
+//! | [`raw`] | the baselines: plain writes, syncs and reads of files |
 //!
-//! A missed goal is reported and does not fail the run, since figures belong to a machine; a send that
-//! fails does.
+//! A missed goal is reported but does not fail the run, since figures depend on the machine. A failed send
+//! fails the run.
 
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "it reports to whoever runs it")]
 
@@ -33,7 +33,7 @@ use bytes::Bytes;
 use clap::{Args, Parser, Subcommand};
 use signpost_testkit::report;
 
-/// As the program's.
+/// The allocator that `signpost` uses.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

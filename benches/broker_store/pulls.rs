@@ -1,4 +1,4 @@
-//! Messages go: as fast as they can be read, and as soon as they have come.
+//! Read throughput, and the latency from a send to a waiting consumer.
 
 use std::time::{Duration, Instant};
 
@@ -16,7 +16,7 @@ const MESSAGES: u64 = 200_000;
 /// Messages of one read, as stock consumers pull.
 const LIMITS: Limits = Limits { messages: 32, bytes: 256 * 1024 };
 
-/// Messages read from the store and pulled over TCP beside reading the log's files.
+/// Compares reads from the store and pulls over TCP with plain reads of the log's files.
 pub(crate) async fn throughput(options: &Options) -> Result<()> {
     let directory = options.directory()?;
     let body = options.body();
@@ -55,7 +55,7 @@ pub(crate) async fn throughput(options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// Bytes of records that one reader reads a second, through the queues again and again.
+/// Reads all queues again and again with one reader. Returns the bytes of records read per second.
 fn reads(reader: &Reader, span: Duration) -> Result<f64> {
     let (start, mut bytes) = (Instant::now(), 0_usize);
     while start.elapsed() < span {
@@ -87,7 +87,7 @@ async fn pulls(peer: &Peer, span: Duration) -> Result<f64> {
     Ok(bytes as f64 / start.elapsed().as_secs_f64())
 }
 
-/// From the start of a send until a consumer that waits has the message, flushed before or not.
+/// Measures the time from the start of a send until a waiting consumer has the message, in both flush modes.
 pub(crate) async fn latency(options: &Options) -> Result<()> {
     let body = options.body();
     for (flush, name) in [(FlushMode::Sync, "synchronous"), (FlushMode::Async, "asynchronous")] {
@@ -101,7 +101,7 @@ pub(crate) async fn latency(options: &Options) -> Result<()> {
         while Instant::now() < end {
             let (consumer, from) = (consumer.clone(), next);
             let pull = tokio::spawn(async move { (consumer.pull(from).await, Instant::now()) });
-            // The pull is to wait when the message comes.
+            // The pull must already be waiting when the message arrives.
             tokio::time::sleep(Duration::from_millis(1)).await;
             let start = Instant::now();
             producer.send(next.unsigned_abs(), 0, &body).await?;

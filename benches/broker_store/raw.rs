@@ -1,4 +1,4 @@
-//! What the disk and the system do with the same bytes when nobody builds anything around them.
+//! The baselines: the same bytes, written and read with plain system calls.
 
 use std::fs::File;
 use std::os::unix::fs::FileExt;
@@ -10,11 +10,11 @@ use signpost_broker::FlushMode;
 
 use crate::Result;
 
-/// Files are as long as a segment; behind a full one a new one is begun, as the log does: to write
-/// again what is in the page cache already is cheaper than to append.
+/// The size of a segment. When a file is full, a new one is started, as in the log: overwriting
+/// pages that are already in the page cache would be cheaper than appending.
 const FILE_BYTES: u64 = 1 << 30;
 
-/// A file with its room taken, as a segment has it.
+/// Creates a file whose space is preallocated, like a segment's.
 fn segment(directory: &Path) -> Result<File> {
     let file = tempfile::tempfile_in(directory)?;
     fallocate(&file, FallocateFlags::empty(), 0, FILE_BYTES)?;
@@ -22,8 +22,8 @@ fn segment(directory: &Path) -> Result<File> {
     Ok(file)
 }
 
-/// Writes of this many bytes, one behind the other, a second; and the CPU time of each, in µs. With synchronous flush
-/// fdatasync follows each.
+/// Appends records of this many bytes. Returns the writes per second, and the CPU time of each in µs. With synchronous
+/// flush, fdatasync follows each write.
 pub(crate) fn writes(
     directory: &Path,
     bytes: usize,
@@ -51,7 +51,7 @@ pub(crate) fn writes(
     Ok((rate, (cpu_time()? - cpu).as_secs_f64() * 1e6 / writes as f64))
 }
 
-/// Bytes a second of reading files from their beginning, a piece at a time, again and again.
+/// Reads the first `end` bytes of the files in pieces, again and again. Returns the bytes per second.
 pub(crate) fn reads(paths: &[PathBuf], end: u64, span: Duration) -> Result<f64> {
     let mut piece = vec![0; 256 * 1024];
     let (start, mut bytes) = (Instant::now(), 0_u64);

@@ -1,4 +1,4 @@
-//! Messages come: each synced before it is acknowledged, or not.
+//! Send throughput, with and without a sync before each acknowledgement.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,7 +17,7 @@ use crate::support::cluster::{Cluster, Pairs, Settings};
 use crate::support::group::{NAME, led_by};
 use crate::{Options, Result, raw};
 
-/// Appends that wait at once where nothing else is to be the limit.
+/// Appends in flight at once: so many that only the store limits the rate.
 const IN_FLIGHT: u64 = 256;
 
 /// Sends with synchronous flush beside fdatasync of a write as large as a message's record.
@@ -46,7 +46,7 @@ pub(crate) async fn with_sync(options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// What clients send in a closed loop, messages a second.
+/// Lets the clients send in a closed loop. Returns the messages per second.
 async fn sends(peers: &[Peer], body: &Bytes, span: Duration) -> Result<f64> {
     let start = Instant::now();
     let mut clients: JoinSet<Result<u64>> = JoinSet::new();
@@ -115,7 +115,7 @@ fn making(body: &Bytes) -> Result<String> {
     Ok(format!("{each:.2}"))
 }
 
-/// Appends a second, and the CPU time of each in µs, of the whole process.
+/// Returns the appends per second, and the whole process's CPU time for each append in µs.
 async fn appends(store: &Arc<Store>, body: &Bytes, span: Duration) -> Result<(f64, f64)> {
     let next = Arc::new(AtomicU64::new(0));
     let (start, cpu) = (Instant::now(), raw::cpu_time()?);
@@ -125,7 +125,7 @@ async fn appends(store: &Arc<Store>, body: &Bytes, span: Duration) -> Result<(f6
         appenders.spawn(async move {
             let mut waiting = std::collections::VecDeque::new();
             let mut appended = 0_u64;
-            // The clock is asked as often as by the raw writes.
+            // Reads the clock as rarely as the raw writes do.
             while !appended.is_multiple_of(64) || start.elapsed() < span {
                 appended += 1;
                 let number = next.fetch_add(1, Ordering::Relaxed);

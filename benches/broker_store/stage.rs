@@ -21,8 +21,8 @@ use crate::support::calls;
 pub(crate) const TOPIC: &str = "Bench";
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// A broker in this process; nobody listens where its name replicas should be, so it serves the topic that it
-/// knows from before.
+/// Starts a broker in this process. No name replica listens at its `--namesrv`, so it serves the topic that this
+/// function writes to its `topics.json`.
 pub(crate) async fn broker(directory: &Path, flush: FlushMode) -> Result<Broker> {
     let data_dir = directory.join("broker");
     let topic = r#"{"readQueueNums":4,"writeQueueNums":4,"perm":6,"topicSysFlag":0,"order":false}"#;
@@ -34,7 +34,7 @@ pub(crate) async fn broker(directory: &Path, flush: FlushMode) -> Result<Broker>
         "--name=broker-a",
         "--namesrv=http://127.0.0.1:9",
         "--listen=127.0.0.1:0",
-        // However full the disk of this machine is.
+        // The broker must accept sends however full this machine's disk is.
         "--disk-clean-above=1",
         "--disk-refuse-above=1",
         &format!("--data-dir={}", data_dir.display()),
@@ -50,7 +50,7 @@ pub(crate) fn store(directory: &Path) -> Result<Store> {
     Ok(Store::open(directory, options)?.0)
 }
 
-/// A message as a producer's looks when it comes to the store.
+/// A message like a producer's, in the form in which it reaches the store.
 pub(crate) fn message(number: u64, body: &Bytes) -> StoredMessage {
     let mut text = String::with_capacity(96);
     let id = format!("7F0000010B9C355FDD{number:014X}");
@@ -85,8 +85,8 @@ impl Peer {
         Ok(calls::success(answer).map(drop)?)
     }
 
-    /// Pulls from the first queue, and waits for messages if there are none. Returns their bytes, and where
-    /// to go on.
+    /// Pulls from the first queue, and waits for messages if there are none. Returns their bytes, and the
+    /// offset of the next pull.
     pub(crate) async fn pull(&self, from: i64) -> Result<(Bytes, i64)> {
         let asked = requests::pull("CG", (TOPIC, 0), from, 32, 10_000);
         let answer = self.client.invoke(&self.address, asked, TIMEOUT).await?;

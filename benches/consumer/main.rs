@@ -1,5 +1,5 @@
-//! Messages for each second of processor time, of our consumer and of a stock push consumer, which read the same topic of
-//! one stock broker in turns. Both have their default settings, and do nothing with the messages.
+//! Compares our consumer with a stock push consumer, in messages per second of CPU time. They take turns to read the same
+//! topic of one stock broker. Both have their default settings, and do nothing with the messages.
 //!
 //! ```text
 //! cargo bench --bench consumer
@@ -27,7 +27,7 @@ use crate::support::stock::broker::Broker;
 use crate::support::stock::java::{Memory, java};
 use crate::support::stock::program::Program;
 
-/// Names another number of messages.
+/// The environment variable that overrides the number of messages.
 const MESSAGES: &str = "CONSUMER_SPEED_MESSAGES";
 const BODY: &[u8] = &[b'x'; 256];
 const BATCH: u64 = 500;

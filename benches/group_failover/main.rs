@@ -11,9 +11,9 @@
 //! | [`pair`] | the processes of one system, and their faults |
 //! | [`probe`] | the client, which asks every system the same questions; a stock client, which learns of a new master much later |
 //!
-//! The stock systems need a JDK and Maven, as the interop suite does. `SIGNPOST_PROGRAM` names another `signpost` than the one
-//! that was built with this. `SIGNPOST_ACCESS=enforced` enforces access control in the name cluster. A missed goal does not fail the run. A round that does not end does: its system is started
-//! anew, and the other rounds go on.
+//! The stock systems need a JDK and Maven, as the interop suite does. `SIGNPOST_PROGRAM` selects another `signpost` binary
+//! than the one built with this benchmark. `SIGNPOST_ACCESS=enforced` enforces access control in the name cluster.
+//! A missed goal does not fail the run. A round that times out fails it, but its system is restarted and the run goes on.
 
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "it reports to whoever runs it")]
 
@@ -86,7 +86,7 @@ enum Case {
 }
 
 impl Case {
-    /// The most seconds that the median may be under Signpost.
+    /// The highest acceptable median under Signpost, in seconds.
     fn goal(self) -> f64 {
         match self {
             Self::Killed | Self::Stopped => 0.5,
@@ -115,7 +115,7 @@ async fn main() -> ExitCode {
     report::machine();
     report::title("seconds from the fault to the first accepted send");
     let mut outcomes = BTreeMap::<(Case, System), Outcome>::new();
-    // Other time-outs take other processes, so their rounds come last.
+    // The short time-out needs processes with other settings, so its rounds come last.
     let (short, default): (Vec<_>, Vec<_>) =
         chosen(&cli.cases).into_iter().partition(|case| *case == Case::Frozen3s);
     for cases in [default, short] {
@@ -141,8 +141,8 @@ async fn main() -> ExitCode {
     ExitCode::from(u8::from(outcomes.values().any(|outcome| outcome.failed > 0)))
 }
 
-/// One fault, and the restart of its victims. The time in which they get back in sync passes in the rounds of the other
-/// systems: it is spent waiting for timers, whereas a restart takes the processor.
+/// Causes one fault, and restarts its victims. They get back in sync during the rounds of the other systems. That does not
+/// disturb those rounds: it is mostly waiting for timers, whereas a restart needs the CPU.
 async fn round(
     pair: Option<Pair>,
     system: System,
@@ -204,12 +204,12 @@ fn summarize(outcomes: &BTreeMap<(Case, System), Outcome>) {
     }
 }
 
-/// Those that are named, or all if none is.
+/// The values in `named`, or all values if it is empty.
 fn chosen<T: ValueEnum + Ord + Copy>(named: &[T]) -> BTreeSet<T> {
     if named.is_empty() { T::value_variants() } else { named }.iter().copied().collect()
 }
 
-/// As the options spell it.
+/// The value's name on the command line.
 fn name(value: impl ValueEnum) -> String {
     value.to_possible_value().expect("none is hidden").get_name().to_owned()
 }

@@ -17,8 +17,8 @@ use crate::support::stock::servers::{controller, name_server};
 use crate::support::stock::{Version, list};
 use crate::{Case, System};
 
-/// After this time a controller that has started hears both brokers: a stock one looks for controllers every 3 s. No
-/// request tells that of a controller that does not lead.
+/// Within this time after its start, a controller gets heartbeats from both brokers: a stock broker looks for controllers
+/// every 3 s. The wait is fixed because no request shows whether a controller that does not lead gets them.
 const HEARD_WITHIN: Duration = Duration::from_secs(5);
 
 /// One system. Its processes end when this is dropped.
@@ -59,7 +59,7 @@ impl Pair {
             if system.has_our_brokers() {
                 return place.port();
             }
-            // `minInSyncReplicas` stays 1, as ours does: with 2 the new master would refuse until the former is back.
+            // `minInSyncReplicas` stays 1, like ours: with 2 the new master would refuse sends until the old one is back.
             let mut broker = Broker::prepare(&mut place, Version::Five, NAME, number)
                 .with_name_servers(list(&name_servers))
                 .with_controllers(&controllers);
@@ -114,7 +114,7 @@ impl Pair {
     pub(crate) async fn fail(&mut self, case: Case, Roles { leader, master }: Roles) -> Duration {
         let began = Instant::now();
         let fault = async {
-            // The leader goes first, so that it cannot elect anybody.
+            // The leader is killed first, so that it cannot elect a new master.
             if case == Case::WithLeader {
                 match self.stock_controllers.get_mut(leader) {
                     Some(controller) => controller.kill(),
@@ -159,7 +159,7 @@ impl Pair {
             _ => self.start_broker(master).await,
         }
         if self.system.has_our_brokers() {
-            // Ours waits for no timer, so its start is over only now.
+            // Our broker waits for no timer to get in sync, so catching up counts as part of its restart.
             self.probe.in_sync().await;
         }
     }
@@ -172,7 +172,7 @@ impl Pair {
         std::fs::write(&file, TOKEN.unwrap_or_default()).expect("the token is written");
         let mut own = vec![("name", NAME), ("replicate", "sync"), ("ha-listen", "127.0.0.1:0")];
         own.extend(disk.iter().map(|(option, value)| (&**option, &**value)));
-        // The segments are those of the stock brokers.
+        // The same segment size as the stock brokers have.
         own.push(("segment-size", "16MiB"));
         own.extend(self.is_short.then_some(("lease-ttl", "3s")));
         own.extend(TOKEN.map(|_| ("token-file", file.to_str().expect("text"))));

@@ -18,7 +18,7 @@ use crate::support::patient::{STEP_WITHIN, until};
 use crate::support::stock::Version;
 use crate::support::stock::clients::{Clients, PairOptions};
 
-/// Who leads.
+/// Which controller leads, and which broker is the master.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Roles {
     /// The controllers' leader, as an index of [`Probe::controllers`].
@@ -33,7 +33,7 @@ pub(crate) struct Probe {
     pub(crate) brokers: [SocketAddr; 2],
     name_servers: Vec<SocketAddr>,
     client: Client,
-    /// Counts questions, so that each goes to the next server.
+    /// Counts requests, so that each goes to the next server.
     turn: Cell<usize>,
 }
 
@@ -114,7 +114,7 @@ pub(crate) struct JavaProducer {
 }
 
 impl JavaProducer {
-    /// Starts it, and waits until it has read the route and sent a message.
+    /// Starts the producer, and waits until it has read the route and sent a message.
     pub(crate) async fn start(name_servers: &str, home: &Path) -> Self {
         let mut options = PairOptions::new(name_servers, TOPIC, "bench");
         options.route_interval = ROUTES_READ_EVERY;

@@ -11,7 +11,7 @@ use crate::Result;
 use crate::fixture::{self, BROKERS, TOPICS};
 use crate::support::cluster::{Cluster, Pairs, Settings};
 
-/// Three replicas that are ready, with the defaults but for these options.
+/// Starts three replicas and waits until they are ready. `options` override the defaults.
 pub(crate) async fn start(options: Pairs<'_>) -> Cluster {
     start_as(Settings::measured(), options).await
 }
@@ -28,7 +28,7 @@ async fn start_as(settings: Settings, options: Pairs<'_>) -> Cluster {
     cluster
 }
 
-// A machine's speed may change more between two runs than two builds differ.
+// Builds are compared within one run: the machine's speed may vary more between runs than the builds differ.
 #[derive(Debug, Args)]
 pub(crate) struct BesideArgs {
     /// Another build of signpost, measured in the same rounds. May be given several times
@@ -49,7 +49,7 @@ impl BesideArgs {
 }
 
 impl Cluster {
-    /// A client of all replicas that knows nothing yet, and may write.
+    /// A new client of all replicas. It does not know the leader yet, and may write.
     pub(crate) fn writer(&self) -> Client {
         let client = self.client();
         client.set_token(TOKEN.map(Into::into));

@@ -29,8 +29,8 @@ pub(crate) struct Etcd {
 }
 
 impl Etcd {
-    /// Three members with a leader, on the same file system as the replicas; None when the program
-    /// is not there.
+    /// Starts three members on the same file system as the replicas, and waits for a leader. Returns `None` if the
+    /// program is not installed.
     pub(crate) async fn start(program: &Path) -> Result<Option<Self>> {
         if Command::new(program).arg("--version").output().is_err() {
             report::figure("etcd", "SKIPPED, no such program: apt-get install etcd-server");
@@ -95,7 +95,7 @@ impl EtcdConnection {
     /// Connects. The method is `Put` or `Range`, which reads linearizably.
     pub(crate) async fn open(address: SocketAddr, method: &str) -> Result<Self> {
         let (requests, connection) = h2::client::handshake(connect(address).await?).await?;
-        // Ends with its last request handle; a broken connection fails the next call.
+        // The task ends when its last request handle is dropped. A broken connection fails the next call.
         tokio::spawn(connection);
         Ok(Self { requests, uri: format!("http://{address}/etcdserverpb.KV/{method}") })
     }
@@ -130,12 +130,12 @@ fn grpc_status(headers: &HeaderMap) -> Option<String> {
     Some(headers.get("grpc-status")?.to_str().ok()?.to_owned())
 }
 
-/// A gRPC frame around a message of texts with the numbers 1, 2, …: `PutRequest { key = 1, value = 2 }`,
+/// A gRPC frame around a protobuf message with the string fields 1, 2, …: `PutRequest { key = 1, value = 2 }`,
 /// `RangeRequest { key = 1 }`.
 pub(crate) fn message(texts: &[&str]) -> Bytes {
     let mut message = BytesMut::new();
     for (text, number) in texts.iter().zip(1_u8..) {
-        // The number, and the type of texts.
+        // The field number, and wire type 2 (length-delimited).
         message.put_u8(number << 3 | 2);
         put_varint(&mut message, text.len());
         message.put_slice(text.as_bytes());

@@ -19,15 +19,15 @@ use crate::support::cluster::Cluster;
 use crate::support::load::Load;
 use crate::{Result, cluster, fixture};
 
-/// The goals for half of all and for 99 of 100, in ms.
+/// The goals for p50 and p99, in ms.
 const GOALS_MS: (f64, f64) = (60.0, 150.0);
 /// Clients that write all the time.
 const WRITERS: usize = 4;
-/// How long they write before the leader is killed.
+/// How long the writers write before the leader is killed.
 const LEAD_IN: Duration = Duration::from_millis(150);
 /// A local read that takes longer counts as failed.
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
-/// Between two writes of one of them, and two reads of one reader.
+/// The pause between two writes of one writer, and between two reads of one reader.
 const PAUSE: Duration = Duration::from_millis(2);
 
 #[derive(Debug, Args)]
@@ -102,7 +102,7 @@ fn namespace(round: usize) -> String {
     format!("failover-{round}")
 }
 
-/// Writes until one is acknowledged; its key.
+/// Writes until a write is acknowledged, and returns its key.
 async fn first_write(client: &Client, round: usize) -> Result<String> {
     let deadline = Instant::now() + Duration::from_secs(30);
     let mut turn = 0;
@@ -123,12 +123,12 @@ fn start_writers(cluster: &Cluster, round: usize) -> Load<(Option<String>, Durat
         sleep(PAUSE).await;
         let (key, begun) = (format!("w{writer}-{turn}"), Instant::now());
         let written = clients[writer as usize].put_kv(&namespace(round), &key, "1", None).await;
-        // Failed and unknown ones promise nothing.
+        // A write that failed, or whose outcome is unknown, need not be found later.
         (written.is_ok().then_some(key), begun.elapsed())
     })
 }
 
-/// Reads a route locally until told to stop; how often, and how often in vain.
+/// Reads a route locally until told to stop. Returns the numbers of all reads and of failed reads.
 async fn read_until(address: SocketAddr, stop: CancellationToken) -> (u64, u64) {
     let read = Request::get(fixture::route_path(0, "local"));
     let (mut caller, mut reads, mut failed) = (Caller::default(), 0, 0);

@@ -26,12 +26,12 @@ pub(crate) fn topic(n: usize) -> String {
     format!("BenchTopic-{n:05}")
 }
 
-/// Where the route of the `n`th topic is read.
+/// The HTTP path of the `n`th topic's route.
 pub(crate) fn route_path(n: usize, consistency: &str) -> String {
     format!("/v1/routes/{}?consistency={consistency}", topic(n))
 }
 
-/// Where the `n`th broker's registration is.
+/// The HTTP path of the `n`th broker's registration.
 pub(crate) fn path(n: usize) -> String {
     format!("/v1/brokers/{CLUSTER}/{}/0", broker(n))
 }
@@ -59,8 +59,8 @@ pub(crate) fn put(n: usize, registration: &Registration) -> Vec<u8> {
     http::request("PUT", &path(n), &serde_json::to_vec(registration).expect("names and numbers"))
 }
 
-/// The `counter`th registration of a broker as a stock 5.x one sends it (code 103): the first is the same as over HTTP,
-/// and with each further one the first topic has one more queue to read.
+/// The `counter`th `REGISTER_BROKER` of a stock 5.x broker. The first has the same content as over HTTP,
+/// and each further one gives the first topic one more read queue.
 pub(crate) fn remoting_request(n: usize, topics: usize, counter: i32) -> RemotingCommand {
     let mut stock = Stock::new(&broker(n), &[]).at(&address(n));
     let Stock { header, body, .. } = &mut stock;

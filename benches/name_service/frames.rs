@@ -1,5 +1,5 @@
-//! RocketMQ's frames on one connection, as cheap as they can be: the same request again and again,
-//! and answers of which only the length is looked at.
+//! A caller for RocketMQ's protocol that costs as little as possible: it sends the same request again and again on one
+//! connection, and checks only the length of each answer.
 
 use std::io;
 
@@ -21,7 +21,7 @@ struct FrameConnection<S> {
     buffer: BytesMut,
     /// How many answers each call gets.
     in_flight: usize,
-    /// What each answer must have: an error has another length.
+    /// The length that each answer must have. An error has another length.
     answer_bytes: usize,
 }
 
@@ -41,7 +41,7 @@ pub(crate) async fn callers<S: AsyncRead + AsyncWrite + Send + Unpin + 'static>(
     open_callers(count, open, move |_, _| requests.clone()).await
 }
 
-/// The bytes of the answer to these bytes of a request, which must be a success.
+/// Sends an encoded request, and returns the encoded answer, which must be a success.
 pub(crate) async fn answer(
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
     request: &[u8],
@@ -55,7 +55,7 @@ pub(crate) async fn answer(
     Ok(success(answer).map(|_| bytes)?)
 }
 
-/// Reads until the next frame is there as a whole; its length with the prefix.
+/// Reads until `buffer` holds a whole frame. Returns the frame's length, including the prefix.
 async fn next_frame(
     stream: &mut (impl AsyncRead + Unpin),
     buffer: &mut BytesMut,

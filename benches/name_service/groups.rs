@@ -1,6 +1,6 @@
 //! The name cluster as a controller: what the heartbeats of many groups cost, and how soon a slave is told that it
-//! replaces a master that has ended. The brokers are scripts, so the time that a real one needs to change its role is not
-//! in it.
+//! replaces a master that has ended. The brokers are scripted, so the figures do not include the time that a real broker
+//! needs to change its role.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -38,7 +38,7 @@ pub(crate) async fn run(options: &GroupsArgs) -> Result<()> {
     let cluster = cluster::start(&[]).await;
     cluster.finish_upgrade().await;
 
-    // It gets the heartbeats as a fourth controller, and only reads them: the least that any server must do.
+    // The sink gets the heartbeats as a fourth controller, and only reads them: the least that any server must do.
     let sink = server::Job::Echo { request_bytes: usize::MAX, answer: Vec::new() }.start().await?;
     let [idle] = shares([cluster.pid(cluster.leader().await.0)], options.seconds).await?;
     let mut pairs = Vec::new();
@@ -69,7 +69,7 @@ pub(crate) async fn run(options: &GroupsArgs) -> Result<()> {
             times_ms.push(begun.elapsed().as_secs_f64() * 1e3);
             if with_leader {
                 cluster.start_all().await;
-                // The brokers connect to it again.
+                // Gives the brokers time to connect to the restarted replica.
                 sleep(2 * HEARTBEAT_INTERVAL).await;
             }
         }

@@ -75,7 +75,7 @@ impl ClientConnection for Connection {
     }
 }
 
-/// The bytes of a request; a body is JSON.
+/// Encodes a request. Its body, if there is one, is JSON.
 pub(crate) fn request(method: &str, path: &str, body: &[u8]) -> Vec<u8> {
     let mut head = format!("{method} {path} HTTP/1.1\r\nhost: bench\r\n");
     if let Some(token) = TOKEN.filter(|_| method != "GET") {

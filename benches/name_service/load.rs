@@ -1,5 +1,5 @@
-//! Callers in a closed loop: each sends its next request when it has its answer. Several kinds of them are
-//! compared in turn, round by round.
+//! Callers in a closed loop: each sends its next request when it has its answer. A lane is one group of callers with
+//! its servers. Lanes are compared in turn, round by round.
 
 use std::io;
 use std::net::SocketAddr;
@@ -27,11 +27,10 @@ pub(crate) trait ClientConnection: Send + 'static {
     fn call(&mut self, request: Bytes) -> impl Future<Output = Result<()>> + Send;
 }
 
-/// What callers have done.
 pub(crate) struct TimedCalls {
-    /// Between the first call's start and the last answer.
+    /// The time from the first call's start to the last answer.
     pub(crate) elapsed: Duration,
-    /// Of each call, in microseconds.
+    /// The latency of each call, in microseconds.
     pub(crate) latencies_us: Vec<u32>,
 }
 
@@ -51,7 +50,7 @@ impl TimedCalls {
     }
 }
 
-/// One caller: its connection, its next turn, and what it asks for at each.
+/// One caller. `turn` counts its calls, and `request` builds the request for each turn.
 struct Caller<C> {
     connection: C,
     turn: u64,
@@ -59,7 +58,7 @@ struct Caller<C> {
 }
 
 impl<C: ClientConnection> Caller<C> {
-    /// Calls until `end`; answers itself, and how long each call took in microseconds.
+    /// Calls until `end`. Returns the caller, and how long each call took in microseconds.
     async fn call_until(mut self, end: Instant) -> Result<(Self, Vec<u32>)> {
         let mut latencies_us = Vec::with_capacity(64 * 1024);
         let mut now = Instant::now();
@@ -97,7 +96,7 @@ impl<C: ClientConnection> Callers for Vec<Caller<C>> {
     }
 }
 
-/// This many callers. `open` connects the one of a number, and `request` makes its request of a turn.
+/// Opens `count` callers. `open` gets a caller's number; `request` gets its number and its turn.
 pub(crate) async fn open_callers<C: ClientConnection>(
     count: usize,
     open: impl AsyncFn(usize) -> Result<C>,
@@ -112,9 +111,9 @@ pub(crate) async fn open_callers<C: ClientConnection>(
     Ok(Box::new(callers))
 }
 
-/// The lanes warm up for this long: a JVM compiles in it what is hot.
+/// Each lane warms up for this long, so that a JVM can compile its hot code.
 const WARM_UP: Duration = Duration::from_secs(2);
-/// Of the order of the lanes in each round.
+/// The seed for shuffling the lanes in each round.
 const ORDER_SEED: u64 = 105;
 
 pub(crate) struct Lane {
@@ -122,7 +121,7 @@ pub(crate) struct Lane {
     callers: Box<dyn Callers>,
     /// The processes of the servers.
     pids: Vec<u32>,
-    /// Requests of each call.
+    /// How many requests each call sends.
     pub(crate) requests: usize,
 }
 
@@ -132,7 +131,7 @@ impl Lane {
     }
 }
 
-/// What lanes have shown: requests a second, and the CPU time of the servers for each in µs.
+/// The results of the lanes: requests per second, and the servers' CPU time for each request in µs.
 pub(crate) struct Compared {
     pub(crate) rates: Rounds,
     pub(crate) cpu_us: Rounds,
@@ -160,8 +159,8 @@ pub(crate) async fn compare(options: RoundsArgs, mut lanes: Vec<Lane>) -> Result
     let mut random = Random(ORDER_SEED);
     let stolen = StolenTime::from_now();
     for _ in 0..options.rounds {
-        // A server may go on with something when its callers have stopped, a JVM for one: no lane
-        // shall always come after the same other.
+        // A server, such as a JVM, may keep working after its callers have stopped. So no lane
+        // may always follow the same lane.
         random.shuffle(&mut order);
         let (mut rate, mut cpu) = (vec![0.0; lanes.len()], vec![0.0; lanes.len()]);
         for at in order.iter().copied() {

@@ -1,5 +1,5 @@
-//! Route lookups by RocketMQ's protocol (105 on 9876). Caller and server share the machine in every
-//! lane alike.
+//! Route lookups by RocketMQ's protocol (`GET_ROUTEINFO_BY_TOPIC`). In every lane, caller and server share the
+//! machine.
 
 use std::path::PathBuf;
 
@@ -55,7 +55,7 @@ pub(crate) async fn local(options: &LookupsArgs) -> Result<()> {
             request.len(),
             answer.len()
         ));
-        // So that no connection of a broker is idle for too long: its route would go.
+        // Registers again, because a broker loses its route if its connection is idle for too long.
         all_at_once(&brokers).await?;
         let mut lanes = Vec::new();
         for (name, address, pid) in servers.iter().copied() {

@@ -14,7 +14,7 @@
 //! | [`lookups::access`] | what TLS and signatures cost a replica for each lookup |
 //! | [`writes`] | writes beside etcd's, their CPU time, entries per sync |
 //! | [`registrations`] | 100 brokers × 1,000 topics beside a stock name server, first and repeated |
-//! | [`registrations::repeats`] | 200 brokers × 5,000 topics that repeat themselves for a minute: the log does not grow |
+//! | [`registrations::repeats`] | 200 brokers × 5,000 topics register unchanged for a minute: the log does not grow |
 //! | [`memory`] | resident memory with 10,000 topics on four brokers |
 //! | [`wake`] | kill -9 of a broker → a waiting producer holds the new route |
 //! | [`neighbours`] | an honest client's p99 beside large registrations, removals, wakes, snapshots and restarts |
@@ -22,13 +22,13 @@
 //! | [`failover`] | kill -9 of the leader → first acknowledged write, or SIGTERM → slowest write; nothing lost |
 //! | [`groups`] | heartbeats of a thousand broker groups; a master ends → its slave is told |
 //! | [`writes::steady`] | full write load for minutes: no election |
-//! | [`cluster`], [`etcd`] | what is measured, started and stopped |
+//! | [`cluster`], [`etcd`] | starting and stopping the clusters that are measured |
 //! | [`server`] | a stock name server, a bare axum handler, an echo and a crowd of waiting clients, each in a process of its own |
 //! | [`load`], [`http`], [`frames`] | callers in a closed loop, cheap enough not to be the limit |
 //! | [`fixture`] | registrations as JSON and as RocketMQ writes them |
 //!
-//! A missed goal is reported and does not fail the run, since figures belong to a machine; a broken
-//! promise (an acknowledged write lost, a failed local read, an election under load) does.
+//! A missed goal is reported but does not fail the run, since figures depend on the machine. A broken
+//! promise (an acknowledged write lost, a failed local read, an election under load) fails the run.
 
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "it reports to whoever runs it")]
 
@@ -60,7 +60,7 @@ use clap::{CommandFactory as _, Parser, Subcommand};
 use futures_util::FutureExt as _;
 use signpost_testkit::report;
 
-/// As the program's, so that what is measured beside it has the same.
+/// The allocator that `signpost` uses, so that the baseline servers use the same one.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

@@ -43,7 +43,7 @@ pub(crate) async fn run(&MemoryArgs { topics, brokers }: &MemoryArgs) -> Result<
     Ok(())
 }
 
-/// Shows the memory of each replica; answers the most of them.
+/// Shows the memory of each replica. Returns the largest current value, in MiB.
 fn show(cluster: &Cluster, when: &str) -> Result<f64> {
     let mut most = 0.0_f64;
     let mut cells = String::new();

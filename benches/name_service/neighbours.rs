@@ -1,8 +1,8 @@
 //! What an honest client notices of large neighbours: its slowest calls while a broker with many topics comes and
 //! goes, thousands of waiting clients wake, a snapshot is saved, or a follower starts again.
 //!
-//! Beside each call an idle control server is asked in the same way at the same moment: what it shows too is the
-//! machine's.
+//! An idle control server gets the same kind of calls at the same time. A delay that it shows too is caused by the
+//! machine.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -20,22 +20,22 @@ use crate::server::{self, Headers, Job};
 use crate::support::patient::until_seen;
 use crate::{Result, cluster, fixture};
 
-/// The brokers that are measured beside: one that stays with all topics, and the one that comes and goes.
+/// The numbers of the two large brokers: one stays registered with all topics, the other comes and goes.
 const STAYS: usize = 0;
 const VISITOR: usize = 1;
 /// The crowd of brokers begins at this number.
 const CROWD: usize = 100;
-/// Registrations of the crowd of brokers at once.
+/// How many brokers of the crowd register at once.
 const AT_ONCE: usize = 32;
 /// The topic that the waiting clients wait for.
 const AWAITED: &str = "awaited";
-/// Between two calls of each honest client.
+/// The interval between two calls of each honest client.
 const PACE: Duration = Duration::from_millis(5);
 /// Each event is measured for at least this time, so that its p99 has enough calls.
 const LOOK_MIN: Duration = Duration::from_secs(1);
-/// Between two events.
+/// The pause between two events.
 const PAUSE: Duration = Duration::from_millis(500);
-/// What the goal grants beside the control.
+/// The goal: by how much a lane's p99 may exceed the control's.
 const MARGIN_MS: f64 = 50.0;
 
 #[derive(Debug, Args)]
@@ -99,7 +99,7 @@ pub(crate) async fn run(options: &NeighboursArgs) -> Result<()> {
     let all_wait = || until_seen("all clients wait", waiters, |seen| *seen == waiting as u64);
     all_wait().await;
 
-    // Not the first one: all brokers share that, and nobody looks for it.
+    // Not topic 0: all brokers share that one, and no real client looks up such a topic.
     let read = request("GET", &format!("/v1/routes/{}", fixture::topic(1)), &[]);
     let local = request("GET", &fixture::route_path(1, "local"), &[]);
     let beat_path = format!("{}/heartbeat", fixture::path(STAYS));
@@ -118,7 +118,7 @@ pub(crate) async fn run(options: &NeighboursArgs) -> Result<()> {
     let mut visitor = fixture::registration(VISITOR, topics, 1, fixture::QUEUES);
     let mut shown = EVENTS.map(|_| Vec::new());
     for round in 0..rounds {
-        // It is a new process in each round, because calls of a former one are refused.
+        // The visitor needs a new incarnation in each round, because calls of a former one are refused.
         visitor.incarnation = Some(round as u64 + 1);
         for (at, (event, _)) in EVENTS.into_iter().enumerate() {
             let registration = fixture::put(VISITOR, &visitor);
@@ -164,7 +164,7 @@ pub(crate) async fn run(options: &NeighboursArgs) -> Result<()> {
     cluster.still_led_by(leader, term).await
 }
 
-/// Registers all that stays; answers the epoch of the broker with many topics.
+/// Registers all brokers that stay. Returns the epoch of the broker with many topics.
 async fn populate(at: SocketAddr, topics: usize, brokers: usize) -> Result<u64> {
     let mut connection = Connection::open(at).await?;
     let registration = fixture::registration(STAYS, topics, 1, fixture::QUEUES);

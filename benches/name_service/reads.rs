@@ -24,7 +24,7 @@ pub(crate) struct ReadsArgs {
 }
 
 impl ReadsArgs {
-    /// Reads from the server with this process id.
+    /// A lane that reads from the server at `at`, whose process id is `pid`.
     async fn lane(&self, name: &str, at: SocketAddr, pid: u32, consistency: &str) -> Result<Lane> {
         let request = Bytes::from(read(consistency));
         let open = async |_| Connection::open(at).await;

@@ -1,5 +1,5 @@
-//! Many brokers with the same topics, all at once, as stock brokers send them (103): first
-//! registrations, and the same again.
+//! Many brokers with the same topics send `REGISTER_BROKER` at once, as stock brokers do: first
+//! registrations, then unchanged repeats.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -41,7 +41,7 @@ pub(crate) async fn run(options: &RegistrationsArgs) -> Result<()> {
     let mut first = Rounds::new(&["signpost, s", "stock, s"]);
     let (mut ours, mut stock) = (Rounds::default(), Rounds::default());
     for _ in 0..options.rounds {
-        // Spread over all three replicas, and acknowledged when a quorum has them on disk.
+        // The registrations are spread over all three replicas, and acknowledged when a quorum has them on disk.
         let cluster = cluster::start(&[]).await;
         cluster.leader().await;
         let converged = async || cluster.converged().await;
@@ -68,7 +68,7 @@ pub(crate) async fn run(options: &RegistrationsArgs) -> Result<()> {
 }
 
 /// Returns the seconds that all first registrations took, and the CPU time in ms for each of them and for each repeat.
-/// `converged` waits until the servers have nothing left to do, and answers the index of their log.
+/// `converged` waits until the servers have nothing left to do, and returns the index of their log.
 async fn measure(
     addresses: &[SocketAddr],
     options: &RegistrationsArgs,
@@ -102,7 +102,7 @@ async fn measure(
     Ok((first_s, cpu_ms))
 }
 
-/// A broker with a connection of its own, and its registration (103).
+/// A broker with a connection of its own, and its `REGISTER_BROKER` request.
 #[derive(Clone)]
 pub(crate) struct Registrant {
     client: Client,
@@ -140,7 +140,7 @@ pub(crate) async fn all_at_once(brokers: &[Registrant]) -> Result<()> {
     JoinSet::from_iter(running).join_all().await.into_iter().collect()
 }
 
-/// An entry of the log for one changed topic is smaller.
+/// The goal for the size of the log entry that changes one topic.
 const CHANGE_BYTES_MAX: f64 = 1024.0;
 
 #[derive(Debug, Args)]
@@ -205,7 +205,7 @@ pub(crate) async fn repeats(options: &RepeatsArgs) -> Result<()> {
     Ok(())
 }
 
-/// All repeat themselves, spread evenly over the time between two repeats; answers how often.
+/// Lets all brokers repeat their registrations, spread evenly over the interval. Returns the number of answered repeats.
 async fn repeat(brokers: &[Registrant], options: &RepeatsArgs) -> Result<usize> {
     let every = Duration::from_secs(options.every_seconds.max(1));
     let begun = Instant::now();

@@ -69,10 +69,10 @@ pub(crate) async fn stock() -> Result<Server> {
     started.await
 }
 
-/// What this program can do in a process of its own, so that its work is not taken for that of whoever measures.
+/// A job that this program runs in a child process, so that its CPU time is separate from that of the measuring process.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Job {
-    /// A bare axum handler that returns fixed bytes: as much as a route read could cost at best.
+    /// A bare axum handler that returns fixed bytes: the least that a route read could cost.
     Bare { headers: Vec<String>, body: String },
     /// A plain TCP server that gives this answer to each request of this length: as quick as a lookup could be at best.
     Echo { request_bytes: usize, answer: Vec<u8> },
@@ -84,7 +84,7 @@ pub(crate) enum Job {
 const STARTED: &str = "the job has started";
 
 impl Job {
-    /// Starts a child process that does it.
+    /// Starts a child process that runs this job.
     pub(crate) async fn start(self) -> Result<Server> {
         let started = Server::start("job", STARTED, |address, _| {
             let mut command = Command::new(std::env::current_exe()?);
@@ -108,7 +108,7 @@ impl Job {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Headers {
     ContentType,
-    /// Every header of the answer that it stands beside: the same bytes on the wire.
+    /// Every header of the replica's answer, so that the bytes on the wire are the same.
     All,
 }
 
@@ -180,7 +180,7 @@ async fn reply(mut stream: TcpStream, request_bytes: usize, answer: Vec<u8>) -> 
 
 /// How long each client of a crowd waits before it asks again.
 const WAIT: &str = "60s";
-/// Between the beginnings of two of them.
+/// The pause between the starts of two clients of a crowd.
 const PACE: Duration = Duration::from_micros(200);
 
 async fn wait_as_crowd(at: SocketAddr, topic: String, clients: usize) -> Result<()> {

@@ -15,7 +15,7 @@ use signpost_testkit::report;
 
 use crate::{Result, fixture};
 
-/// What the goal grants.
+/// The goal for the longest step.
 const STEP_MAX_MS: f64 = 20.0;
 
 #[derive(Debug, Args)]
@@ -55,7 +55,7 @@ pub(crate) fn run(&StepsArgs { topics, brokers, rounds }: &StepsArgs) -> Result<
     for _ in 0..rounds {
         let (mut tables, mut pace) = (crowded.clone(), Pace::default().with_early_tables(drop));
         for (at, (_, command)) in commands.iter().enumerate() {
-            // As in a replica, readers hold the tables of before, so that every changed row is copied.
+            // As in a replica, readers hold the previous tables, so that every changed row is copied.
             let _published = tables.clone();
             let index = (brokers + 2 + at) as u64;
             let steps = tables.apply_in_steps(index, command.clone(), &mut pace);

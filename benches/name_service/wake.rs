@@ -17,7 +17,7 @@ use crate::support::process::Process;
 use crate::{Result, cluster};
 
 const TOPIC: &str = "wake";
-/// What the goal grants beside ttl and scans.
+/// The goal allows the ttl, two scan intervals and this margin.
 const MARGIN_MS: u64 = 50;
 
 #[derive(Debug, Args)]
@@ -39,7 +39,7 @@ pub(crate) async fn run(&WakeArgs { ttl_ms, scan_ms, rounds }: &WakeArgs) -> Res
          ms, scans every {scan_ms} ms, {rounds} rounds"
     ));
     let (ttl, scan) = (format!("{ttl_ms}ms"), format!("{scan_ms}ms"));
-    // Without a grace closed connections are ignored, so that the lease alone is measured.
+    // With `close-grace` at 0, closed connections are ignored, so that only the lease is measured.
     let timings = [
         ("lease-ttl", &*ttl),
         ("scan-interval", &*scan),
@@ -61,7 +61,7 @@ pub(crate) async fn run(&WakeArgs { ttl_ms, scan_ms, rounds }: &WakeArgs) -> Res
         let acknowledged = Instant::now();
         holds(&watch, &name, true).await?;
         births.push(acknowledged.elapsed().as_secs_f64() * 1e3);
-        // Deaths fall everywhere between two heartbeats, which are a quarter of a ttl apart.
+        // Spreads the kills evenly between two heartbeats, which are a quarter of a ttl apart.
         let phase = (round as f64 + 0.5) / rounds as f64;
         sleep(Duration::from_millis(ttl_ms).mul_f64(1.0 + phase / 4.0)).await;
         let killed = Instant::now();

@@ -1,4 +1,4 @@
-//! Writes, acknowledged when a quorum of three processes has them on disk: beside etcd's, and for minutes.
+//! Writes that a quorum of three processes has on disk: compared with etcd's, and under full load for minutes.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -118,7 +118,7 @@ fn register(client: usize, turn: u64) -> Bytes {
     fixture::put(client, &fixture::registration(client, TOPICS, turn + 1, queues)).into()
 }
 
-/// Between two looks at terms.
+/// How often the term is checked.
 const LOOK_INTERVAL: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Args)]
@@ -149,7 +149,7 @@ pub(crate) async fn steady(&SteadyArgs { minutes, clients }: &SteadyArgs) -> Res
         writes += load.calls();
         rates.push(load.rate());
         slowest_ms = slowest_ms.max(load.percentile_ms(1.0));
-        // A term never goes back, so one look at the end would do; this one tells when.
+        // A term never decreases, so one check at the end would do. Checking here also tells when the election was.
         let led = cluster.still_led_by(leader, term).await;
         led.map_err(|error| format!("after {writes} writes {error}"))?;
     }
