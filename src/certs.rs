@@ -1,4 +1,4 @@
-//! `signpost certs`: makes an authority, and certificates with it. All of it is files in directories of one's own.
+//! `signpost certs`: creates a certificate authority, and issues certificates with it. It only uses local files.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
@@ -25,7 +25,7 @@ const OWN_DOMAIN: &str = ".signpost";
 const DAY: Duration = Duration::from_secs(24 * 3600);
 /// How long an authority is valid.
 const AUTHORITY_DAYS: u32 = 3650;
-/// No certificate is larger.
+/// The largest certificate or key file that is read.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// Makes certificates and keys for a cluster of one's own
@@ -97,10 +97,10 @@ pub(crate) struct Issue {
 pub(crate) struct MadeFiles {
     dir: PathBuf,
     files: Vec<&'static str>,
-    /// The name in the certificate that tells who shows it.
+    /// The name in the certificate that identifies its owner.
     #[serde(skip_serializing_if = "Option::is_none")]
     certificate_name: Option<String>,
-    /// What to do with them.
+    /// What to do with the files.
     #[serde(skip)]
     advice: String,
 }
@@ -235,7 +235,7 @@ fn write_all(dir: &Path, files: &[(&'static str, &str, Readers)]) -> Result<Made
     Ok(MadeFiles { dir: dir.to_owned(), files, certificate_name: None, advice: String::new() })
 }
 
-/// What the certificate of a broker or client says of its owner.
+/// The name that identifies a broker or client in its certificate.
 pub(crate) fn own_name(name: &str, kind: &str) -> Result<String, Failure> {
     let is_label = |part: &str| {
         !part.is_empty() && part.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_".contains(&b))

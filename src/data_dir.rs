@@ -21,7 +21,7 @@ impl DataDir {
         Ok(Self { path: dir.path().to_owned(), temporary: Some(dir) })
     }
 
-    /// Keeps it in any case, so that somebody can find out what went wrong.
+    /// Keeps even a temporary directory, so that somebody can find out what went wrong.
     pub(crate) fn keep(&mut self) {
         if let Some(dir) = &mut self.temporary {
             dir.disable_cleanup(true);

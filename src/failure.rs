@@ -8,9 +8,9 @@ use signpost_client::CallError;
 
 /// All went well.
 pub(crate) const OK: u8 = 0;
-/// It surely was not done, or not wholly.
+/// The command has definitely failed, wholly or in part.
 pub(crate) const FAILED: u8 = 1;
-/// It may have been done: the outcome is not known.
+/// The command may have taken effect: its outcome is not known.
 pub(crate) const UNKNOWN: u8 = 2;
 /// This replica or broker must not just be started again: it was wiped, superseded, or its log
 /// cannot be trusted. Its last log line says what to do.

@@ -1,7 +1,7 @@
 //! Reads signing keys from RocketMQ's files: `tools.yml` and `plain_acl.yml`, whose lines are YAML, and `broker.conf` of
 //! 5.x, which has a key as JSON.
 //!
-//! An error tells the line, never what stands there: it may be a secret.
+//! An error names the line, but never quotes it: it may hold a secret.
 
 use std::io;
 use std::path::Path;
@@ -14,7 +14,7 @@ use signpost_remoting::signature::SHIPPED_SECRET;
 use crate::failure::{Failure, about_option};
 use crate::text;
 
-/// No file with keys is larger.
+/// The largest key file that is read.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// The setting of `broker.conf` that holds a key.
@@ -23,7 +23,7 @@ const BROKERS_OWN_KEY: &str = "innerClientAuthenticationCredentials";
 /// What a file has said of one key so far: AccessKey and SecretKey.
 type Pair = [Option<String>; 2];
 
-/// The key in the file that this option names, or in what stdin brings.
+/// Reads the key in the file that this option names. The name `-` means stdin.
 pub(crate) fn read(
     option: &str,
     file: &Path,
@@ -115,7 +115,7 @@ fn pair_in_json(text: &str) -> Result<Pair, String> {
 /// A value in YAML that stands on one line.
 fn scalar(text: &str) -> Result<String, String> {
     let value = match text.chars().next() {
-        // JSON's quotes are YAML's.
+        // A double-quoted YAML string can be read as JSON.
         Some('"') => {
             let mut values = serde_json::Deserializer::from_str(text).into_iter::<String>();
             values.next().and_then(Result::ok)
@@ -139,7 +139,7 @@ fn scalar(text: &str) -> Result<String, String> {
 mod tests {
     use super::*;
 
-    /// Built as RocketMQ 4.9 ships it.
+    /// Has the structure of the `plain_acl.yml` that RocketMQ 4.9 ships.
     const PLAIN_ACL: &str = "\
 # a comment with accessKey: nobody
 globalWhiteRemoteAddresses:

@@ -1,6 +1,6 @@
 //! Structured logs to stderr, as text or as JSON.
 //!
-//! A service must go on whatever becomes of its log: its lines go through a [`queue`], and so do the
+//! A service must keep running even if its log blocks or fails. So its lines go through a [`queue`], and so do the
 //! message of a panic and the final error. Other commands write to stderr themselves.
 
 use std::backtrace::{Backtrace, BacktraceStatus};
@@ -27,7 +27,7 @@ use crate::output;
 mod filter;
 mod queue;
 
-/// How long a process that ends waits for a log that does not take its last lines.
+/// How long an exiting process waits for its last log lines to be written.
 const LAST_LINES_PATIENCE: Duration = Duration::from_secs(2);
 
 /// The log of this process, if it is a service.
@@ -48,10 +48,10 @@ pub(crate) enum LogFormat {
 }
 
 impl LogFormat {
-    /// A line that does not come from `tracing`, and looks as if it did.
+    /// Formats a line as `tracing` would, for messages that do not pass through it.
     fn line(self, level: Level, message: &str) -> String {
         let mut now = String::new();
-        // Writing to a string cannot fail, nor can the clock be unable to tell the time.
+        // Neither writing to a string nor reading the clock can fail.
         let _ = SystemTime.format_time(&mut Writer::new(&mut now));
         match self {
             Self::Text => format!("{now} {level:>5} signpost: {message}\n"),
@@ -94,7 +94,7 @@ pub(crate) fn start(cli: &Cli) -> Result<(), String> {
     let logs = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_writer(writer)
-        // It would tell of a failed write with a panic.
+        // Otherwise a failed write would cause a panic.
         .log_internal_errors(false)
         .with_ansi(io::stderr().is_terminal() && !no_color);
     let started = match format {
@@ -144,7 +144,7 @@ impl ServiceLog {
     }
 }
 
-/// Says why a process does not begin. `format` is that of its log, if it is a service.
+/// Reports why the process does not start. `format` is that of its log, if it is a service.
 pub(crate) fn refuse(error: &clap::Error, problems: &[String], format: Option<LogFormat>) {
     let Some(format) = format.filter(|_| !io::stderr().is_terminal()) else {
         // Nothing else to do if nobody reads it.
@@ -155,7 +155,7 @@ pub(crate) fn refuse(error: &clap::Error, problems: &[String], format: Option<Lo
         LogFormat::Text => error.to_string(),
         LogFormat::Json => format.line(Level::ERROR, &problems.join("\n")),
     };
-    // Without a thread for it there is only the direct way, which may block.
+    // If the log's thread cannot start, the message is written directly, which may block.
     match start_queue(format) {
         Ok(queue) => {
             queue.put_urgent(said.into_bytes());
@@ -165,7 +165,7 @@ pub(crate) fn refuse(error: &clap::Error, problems: &[String], format: Option<Lo
     }
 }
 
-/// Says why the process ends, if it fails, and sees to it that all has been written that can be.
+/// Reports the failure, if there is one, and flushes the log before the process ends.
 pub(crate) fn end(failure: Option<&Failure>) {
     let said = failure.map(|failure| format!("signpost: {failure}"));
     let Some(service) = SERVICE.get() else {

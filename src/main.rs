@@ -2,7 +2,7 @@
 //!
 //! | module | holds |
 //! | --- | --- |
-//! | [`cli`] | the list of commands, and options that several share; the short commands whole |
+//! | [`cli`] | the list of commands, options that several share, and the code of the short commands |
 //! | [`settings`] | where options come from: flags, environment, file, defaults |
 //! | [`serve`] | the services: a replica of the name service, a broker |
 //! | [`access`] | who may do what in the name cluster |
@@ -16,8 +16,8 @@
 //! | [`chaos`] | faults and proof, by the crate `signpost-chaos` |
 //! | [`check`] | would a service start with this file? |
 //! | [`probe`] | one request to one replica |
-//! | [`units`] | durations, ranges, sizes, peers, lists of addresses as one writes them |
-//! | [`text`] | files as people's programs save them |
+//! | [`units`] | formats durations and times; parses ranges, peers and lists of addresses |
+//! | [`text`] | reads text files in UTF-8 or UTF-16; escapes text for the terminal |
 //! | [`key_file`] | signing keys in RocketMQ's files |
 //! | [`secrets`] | makes secrets |
 //! | [`new_file`] | writes files whole or not at all |
@@ -57,7 +57,7 @@ use std::time::Duration;
 use crate::cli::{Cli, Command};
 use crate::failure::{Failure, OK, USAGE};
 
-/// A write allocates on every thread of a replica that it passes. With glibc's allocator that took a seventh of the
+/// A write allocates on every replica thread that handles it. With glibc's allocator that took a seventh of the
 /// processor time (BENCHMARKS.md).
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -107,7 +107,7 @@ fn run(cli: Cli, conflicts: &[String]) -> Result<u8, Failure> {
 async fn dispatch(cli: Cli) -> Result<u8, Failure> {
     let format = cli.global.output;
     let target = cli.command.target();
-    // A producer learns of routes or does not, whatever the replicas answer.
+    // `produce` only reports that it has no route, so it has not shown what the replicas answered.
     let tells_answers = !matches!(cli.command, Command::Produce(_));
     let ended = match cli.command {
         Command::Dev(options) => dev::run(&options).await,

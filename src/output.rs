@@ -64,7 +64,7 @@ fn write(text: &str) -> io::Result<bool> {
 
 /// Prints one line of a running report (`dev`, `demo`).
 pub(crate) fn line(line: impl fmt::Display) {
-    // Nobody listens any more: the command's end will say what there is to say.
+    // A failed write is ignored: the command still reports its result when it ends.
     let _ = text(&format!("{line}\n"));
 }
 

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::failure::{Failure, about_option};
 
-/// Between two looks at a process that is to end.
+/// How often `stop_holder` checks whether the process has ended.
 const LOOK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Writes this process's id into the file, which is locked until it is dropped.
@@ -38,7 +38,7 @@ pub(crate) async fn stop_holder(path: &Path, grace: Duration) -> io::Result<()> 
         let signal = if Instant::now() < deadline { Signal::TERM } else { Signal::KILL };
         if asked != Some((pid, signal)) {
             match kill_process(pid, signal) {
-                // It has ended just now.
+                // `SRCH` means that the process has just ended.
                 Ok(()) | Err(Errno::SRCH) => asked = Some((pid, signal)),
                 Err(error) => return Err(error.into()),
             }
@@ -48,7 +48,7 @@ pub(crate) async fn stop_holder(path: &Path, grace: Duration) -> io::Result<()> 
     Ok(())
 }
 
-/// The process that has the file.
+/// The process that holds the file's lock.
 fn holder(path: &Path) -> io::Result<Option<Pid>> {
     let file = match File::open(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),

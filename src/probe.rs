@@ -12,7 +12,7 @@ use signpost_remoting::{Client, ClientOptions, ExtFields, RemotingCommand, reque
 use crate::serve::namesrv::{HTTP_PORT, REMOTING_PORT};
 use crate::units::{host_of, is_loopback, port_of};
 
-/// How long something may take to show which protocol it speaks.
+/// The timeout of a request that finds out which protocol a port speaks.
 const PROTOCOL_PATIENCE: Duration = Duration::from_millis(500);
 
 /// By default, and in `signpost dev`, the port of RocketMQ's protocol is this much above HTTP's.
@@ -26,7 +26,7 @@ pub(crate) struct Prober {
 }
 
 impl Prober {
-    /// One without a token, for [`Self::wrong_ports`].
+    /// A prober without a token, for [`Self::wrong_ports`].
     pub(crate) fn anonymous(dialer: Arc<dyn Dial>) -> Self {
         Self { dialer, token: None, timeout: PROTOCOL_PATIENCE }
     }
@@ -41,13 +41,13 @@ impl Prober {
         serde_json::from_slice(&self.get(replica, path, self.timeout).await.ok()?.body).ok()
     }
 
-    /// What is to be said of addresses `host:port` that speak RocketMQ's own protocol instead of HTTP: their
-    /// port is the one that RocketMQ's users know. `has_told`: whatever they answered was told already.
+    /// Warnings about addresses `host:port` that speak RocketMQ's protocol instead of HTTP: RocketMQ's users tend to give
+    /// that port. It also reports HTTP error answers, unless `has_told` says that they have been shown already.
     pub(crate) async fn wrong_ports(&self, replicas: &[String], has_told: bool) -> Vec<String> {
         let mut wrong = Vec::new();
         for replica in replicas {
-            // HTTP first: who speaks it must not get to see what it cannot read. A replica's port of
-            // RocketMQ's protocol answers it too, with where to go.
+            // HTTP is tried first, so that an HTTP port gets no frame that it cannot read. A replica's port for
+            // RocketMQ's protocol answers HTTP too, and names the right port.
             match self.get(replica, "/livez", PROTOCOL_PATIENCE).await {
                 Ok(answered) if answered.status != 200 && !has_told => {
                     wrong.push(format!("{replica} answers {}", answered.text()));
@@ -70,8 +70,8 @@ impl Prober {
     }
 
     async fn get(&self, replica: &str, path: &str, within: Duration) -> Result<Answer, String> {
-        // Only a cluster that anonymous callers may not read asks for a token here. That is not worth showing it to
-        // whoever listens.
+        // A token is needed here only if the cluster refuses anonymous reads. That does not justify sending it over the
+        // network in plain text.
         let is_safe = self.dialer.is_encrypted() || is_loopback(host_of(replica));
         let token = self.token.clone().filter(|_| is_safe);
         let dialer = ReplicaDialer { dial: Arc::clone(&self.dialer), token };

@@ -1,9 +1,9 @@
 //! Where options come from: the command line wins over the environment, which wins over the file
 //! of `--config`, which wins over the defaults.
 //!
-//! clap knows flags, environment and defaults, in that order; the file joins by becoming the
-//! defaults. So an option has one name, one parser and one help text wherever it is given. clap ends
-//! at the first value that it refuses; leaving that one out and asking again finds the others.
+//! clap knows flags, environment and defaults, in that order; the file's values are given to it as
+//! defaults. So an option has one name, one parser and one help text wherever it is given. clap stops
+//! at the first value that it refuses, so that value is left out and parsing is repeated to find the others.
 
 use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
@@ -35,11 +35,11 @@ const CONFIG_COMMAND: &str = "config";
 /// `config check` ignores these options' variables at its own start, and checks them with the service's other variables.
 const LOG_OPTIONS: [&str; 2] = ["log", "log-format"];
 
-/// Everything that was given, understood.
+/// The parsed command line, environment and file.
 #[derive(Debug)]
 pub(crate) struct Settings {
     pub(crate) cli: Cli,
-    /// The options of the command that runs, and of all commands, with what holds.
+    /// The effective value and the source of each option of this command, and of each global option.
     pub(crate) values: Vec<OptionValue>,
     /// A warning for each pair of conflicting options in the file. It is no error, because the first release ran such files.
     pub(crate) conflicts: Vec<String>,
@@ -69,7 +69,7 @@ pub(crate) fn read(args: &[OsString]) -> Result<Settings, Refused> {
     read_without(args, &BTreeSet::new())
 }
 
-/// The same without what the file and the environment say of these options.
+/// Like [`read`], but ignores what the file and the environment set for the options in `left_out`.
 pub(crate) fn read_without(
     args: &[OsString],
     left_out: &BTreeSet<String>,
@@ -82,7 +82,7 @@ pub(crate) fn read_without(
     } else {
         attempt.read_file().map_err(|why| vec![why])?;
     }
-    // With clap's advice, for the case that nothing else is wrong.
+    // clap's own error about the command line. It includes clap's advice, and is returned if nothing else is wrong.
     let mut of_command_line = None;
     loop {
         let error = match attempt.tree().try_get_matches_from(&attempt.args) {
@@ -118,7 +118,7 @@ pub(crate) fn log_format(args: &[OsString]) -> Option<LogFormat> {
     Some(format.copied().unwrap_or(LogFormat::Text))
 }
 
-/// The options as far as they have not been refused yet.
+/// The state of parsing: the options that have not been refused yet, and the problems so far.
 #[derive(Default)]
 struct Attempt {
     args: Vec<OsString>,
@@ -135,7 +135,7 @@ struct Attempt {
 }
 
 impl Attempt {
-    /// Finds the command and its file. This first look forgives everything but `--help` and `--version`.
+    /// Finds the command and its file. This first pass ignores all errors, and stops only for `--help` and `--version`.
     fn new(args: &[OsString]) -> Result<Self, clap::Error> {
         let tree = with_environment(Cli::command(), &BTreeSet::new());
         let matches = forgiving(tree.clone(), "config").try_get_matches_from(args);
@@ -274,7 +274,7 @@ fn overruled(command: &Command, matches: &ArgMatches) -> BTreeSet<String> {
     losers.filter_map(|(_, loser)| Some(loser.get_long()?.to_owned())).collect()
 }
 
-/// The same commands, which take any value for all options but one.
+/// The same commands, but they ignore errors, and accept any value for every option except `judged`.
 fn forgiving(command: Command, judged: &str) -> Command {
     let any = |arg: Arg| match arg.get_id() == judged || !arg.get_action().takes_values() {
         true => arg,

@@ -27,8 +27,8 @@ pub(crate) fn on_signals() -> io::Result<CancellationToken> {
     Ok(stop)
 }
 
-/// The same token, which the end of stdin cancels too if `on_stdin_close` is set. A parent that holds the other end of
-/// the pipe takes its children along however it dies, kill -9 included.
+/// Like [`on_signals`]; with `on_stdin_close` the end of stdin cancels the token too. So a child stops when the parent
+/// that holds the other end of the pipe dies, even by kill -9.
 pub(crate) fn on_signals_or_stdin(on_stdin_close: bool) -> io::Result<CancellationToken> {
     let stop = on_signals()?;
     if on_stdin_close {

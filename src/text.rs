@@ -1,21 +1,21 @@
-//! Text as people's programs save it: UTF-8 with or without a byte-order mark, or UTF-16.
+//! Reads text files as editors save them: UTF-8 with or without a byte-order mark, or UTF-16.
 
 use std::fs::File;
 use std::io::Read;
 use std::path::Path;
 
-/// How bytes stand for letters, as far as their beginning tells.
+/// The encoding of a text, as far as its first bytes show it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Encoding {
-    /// What everything is taken for that does not say otherwise.
+    /// The default, if the first bytes show no other encoding.
     Utf8,
     Utf16LittleEndian,
     Utf16BigEndian,
 }
 
 impl Encoding {
-    /// Tells the encoding from the first bytes of a text, and how many of them are its byte-order
-    /// mark. Letters that are ASCII show UTF-16 also without one.
+    /// Detects the encoding from the first bytes of a text, and returns it with the length of the byte-order
+    /// mark. UTF-16 is also detected without a mark if the text begins with two ASCII characters.
     pub(crate) fn of(start: &[u8]) -> (Self, usize) {
         match start {
             [0xEF, 0xBB, 0xBF, ..] => (Self::Utf8, 3),
@@ -27,7 +27,7 @@ impl Encoding {
         }
     }
 
-    /// One of UTF-16's units.
+    /// Decodes one UTF-16 code unit in this encoding's byte order.
     pub(crate) fn unit(self, bytes: [u8; 2]) -> u16 {
         match self {
             Self::Utf16BigEndian => u16::from_be_bytes(bytes),
@@ -52,7 +52,7 @@ pub(crate) fn read_from(file: impl Read, bytes_max: u64) -> Result<String, Strin
 }
 
 /// The text that a whole file holds.
-/// An error says where it is no text, and how to save it instead.
+/// An error says what cannot be decoded, and how to save the file instead.
 fn decode(bytes: &[u8]) -> Result<String, String> {
     let (encoding, mark) = Encoding::of(bytes);
     let bytes = &bytes[mark..];
@@ -79,7 +79,7 @@ pub(crate) fn escaped(text: &str, is_unsafe: impl Fn(char) -> bool) -> String {
     shown
 }
 
-/// A text from outside, without the characters that a terminal would obey.
+/// Escapes the characters of an untrusted text that a terminal would obey.
 pub(crate) fn printable(text: &str) -> String {
     let sets_direction =
         |letter| matches!(letter, '\u{202A}'..='\u{202E}' | '\u{2066}'..='\u{2069}');

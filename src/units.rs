@@ -9,7 +9,7 @@ use chrono::{DateTime, SecondsFormat, Utc};
 use signpost_options::{parse_duration, parse_host_port};
 pub(crate) use signpost_tls::address::{host_of, ip_of, is_every_address, is_loopback};
 
-/// The shortest form that [`parse_duration`] reads back: `1500ms` rather than `1.5s`.
+/// A whole number of the largest unit that fits, which [`parse_duration`] reads back: `1500ms` rather than `1.5s`.
 pub(crate) fn exact_duration(duration: Duration) -> String {
     let micros = duration.as_micros();
     match micros {

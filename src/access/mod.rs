@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | [`options`] | the subcommands and their options |
 //! | [`proof`] | new proofs: secrets that are made here, and keys that RocketMQ's programs have already |
-//! | [`shown`] | answers as people read them (pure) |
+//! | [`shown`] | formats answers for people (pure) |
 //!
 //! Secrets are made on this machine. The name cluster gets the hash of a token, and signing keys, which it encrypts.
 
@@ -132,7 +132,7 @@ async fn observe_brokers(client: &Client) -> Result<(), Failure> {
              refused; run `signpost access mode observe` first, or add --force",
         ));
     }
-    // With anything in the list, the leader refuses at once.
+    // If the list is not empty, the leader refuses the switch anyway, so there is no need to wait.
     if mode == AccessMode::Observe && client.refusals().await?.value == Refusals::default() {
         // A healthy broker renews within half its ttl.
         let seconds = (ttl_ms / 2).div_ceil(1000);
@@ -170,7 +170,7 @@ async fn rotate(
     };
     let prepared = PreparedProof::prepare(name, proof, usual)?;
     let old: Vec<&str> = credential.proofs.iter().map(|proof| &*proof.label).collect();
-    // An AccessKey has one secret, so the old one would end at once.
+    // An AccessKey has one secret, so the old secret would become invalid at once.
     if let NewProof::SigningKey(SigningKey { access_key, .. }) = &prepared.proof
         && old.contains(&&*format!("key:{access_key}"))
     {
@@ -189,7 +189,7 @@ async fn rotate(
     Ok(())
 }
 
-/// Adds the proof, and shows its secret if nobody has that yet.
+/// Adds the proof, and prints its secret if that is new and was not written to a file.
 async fn give(
     client: &Client,
     name: &str,

@@ -185,7 +185,7 @@ impl From<ModeName> for AccessMode {
 
 impl AllowedOptions {
     pub(super) fn credential(&self) -> Result<PutCredential, Failure> {
-        // The name cluster refuses what is no pattern.
+        // The name cluster checks that each entry is a valid pattern.
         let brokers = listed(&self.brokers);
         match (self.role, brokers.is_empty()) {
             (RoleName::Broker, true) => Err(Failure::usage(

@@ -27,7 +27,7 @@ pub(super) enum MintedSecret {
 #[derive(Debug)]
 pub(crate) struct PreparedProof {
     pub(crate) proof: NewProof,
-    /// `None` means that its owner has it already.
+    /// The new secret. `None` means that none was made, because the owner already has what the proof needs.
     minted: Option<MintedSecret>,
     /// The new file that the secret is in.
     file: Option<PathBuf>,
@@ -42,7 +42,7 @@ pub(super) struct ShownProof<'a> {
     added: &'a ProofAdded,
     #[serde(skip_serializing_if = "Option::is_none")]
     file: Option<&'a Path>,
-    /// `None` means that it is in the file, or its owner has it already.
+    /// `None` means that the secret is in the file, or that none was made.
     #[serde(flatten)]
     secret: Option<&'a MintedSecret>,
 }
@@ -53,7 +53,7 @@ impl MintedSecret {
         Ok(match kind {
             SecretKind::Token => Self::Token { token: secret },
             SecretKind::SigningKey => {
-                // Another one each time, so that the old key can be revoked by its name.
+                // Each key gets a new AccessKey, so that the old key can be revoked by its name.
                 let number = hex::encode(&random_bytes()?[..4]);
                 let access_key = format!("{credential}-{number}");
                 Self::SigningKey(SigningKey { access_key, secret_key: secret })
@@ -70,7 +70,7 @@ impl MintedSecret {
         }
     }
 
-    /// As files have it: `--token-file` and RocketMQ's `tools.yml`.
+    /// The secret in the format of a `--token-file`, or of RocketMQ's `tools.yml`.
     fn text(&self) -> String {
         match self {
             Self::Token { token } => format!("{}\n", token.reveal()),
@@ -82,7 +82,7 @@ impl MintedSecret {
 }
 
 impl PreparedProof {
-    /// Makes or reads what was asked for. `usual` is the kind of secret that is made if nothing was.
+    /// Makes or reads the proof that `options` ask for. If they name no kind, it makes a secret of the kind `usual`.
     pub(crate) fn prepare(
         credential: &str,
         options: &ProofOptions,
@@ -123,7 +123,7 @@ impl PreparedProof {
         ShownProof { credential: name, added, file: self.file.as_deref(), secret }
     }
 
-    /// Why the proof was not added. Its file goes, unless it may have been added after all.
+    /// Turns the error into a failure, and removes the secret's file unless the proof may have been added after all.
     pub(crate) fn not_added(&self, error: CallError, was_sent: bool) -> Failure {
         let Some(file) = &self.file else { return error.into() };
         if !was_sent || error.is_definite() {

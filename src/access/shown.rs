@@ -1,4 +1,4 @@
-//! Answers as people read them.
+//! Formats answers for people.
 
 use std::time::Duration;
 

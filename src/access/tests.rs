@@ -10,7 +10,7 @@ use crate::cli::Cli;
 use crate::cli::fixtures::parse;
 use crate::failure::{FAILED, UNKNOWN, USAGE};
 
-/// What the administrator shows.
+/// The administrator's token.
 const TOKEN: &str = "token-of-an-administrator";
 
 /// A replica on loopback that answers what a test has told it.
@@ -121,7 +121,7 @@ async fn a_new_signing_key_is_written_as_rocketmqs_tools_read_it() {
     assert!(key.access_key.starts_with("ops-"), "{key:?}");
     let sent: Value = serde_json::from_str(&stage.last().body).expect("JSON");
     assert_eq!(sent["signingKey"]["secretKey"], key.secret_key.reveal());
-    // A certificate is not made here, so nobody can guess what is wanted.
+    // `rotate` cannot make a certificate, so the kind of the new proof must be given.
     let answers = [status(&[("b", &["cert:b.example"])])];
     assert_eq!(stage.run("rotate b", &answers).await.expect_err("which kind?").code, USAGE);
     let answers = [status(&[("b", &["cert:b.example"])]), added()];

@@ -22,12 +22,12 @@ use crate::failure::{Failure, about};
 use crate::new_file;
 use crate::serve::namesrv::RAFT_DIR;
 
-/// The file in it that a running replica has locked.
+/// The file in `RAFT_DIR` that a running replica has locked.
 const LOCKED_FILE: &str = "db";
 
 const CACHE_BYTES: u64 = 32 << 20;
 
-/// The data directory of a stopped replica, which cannot start as long as this exists.
+/// The locked data directory of a stopped replica. The replica cannot start as long as this value exists.
 pub(super) struct StoppedDirectory<'d> {
     dir: &'d Path,
     _lock: File,
@@ -54,10 +54,10 @@ impl<'d> StoppedDirectory<'d> {
         }
     }
 
-    /// Reads all that it holds, by way of a copy below `scratch`.
+    /// Copies the replica's data to a directory below `scratch`, and reads the copy.
     pub(super) fn read(&self, scratch: &Path) -> Result<(Backup, StoppedReplica), Failure> {
         let read = || {
-            // The copy would be copied, too, until the disk is full.
+            // Inside `RAFT_DIR` the copy would itself be copied, until the disk is full.
             if scratch.canonicalize()?.starts_with(self.dir.join(RAFT_DIR).canonicalize()?) {
                 return Err(io::Error::other(
                     "a backup cannot be saved among the files that it is read from",
@@ -76,7 +76,7 @@ impl<'d> StoppedDirectory<'d> {
         })
     }
 
-    /// Where the former data is kept when this cluster is forced.
+    /// Where `force-new-cluster` keeps the former data when it creates `cluster`.
     pub(super) fn data_before(&self, cluster: impl Display) -> PathBuf {
         self.dir.join(format!("raft.before-{cluster}"))
     }
@@ -91,11 +91,11 @@ impl<'d> StoppedDirectory<'d> {
         let raft = self.dir.join(RAFT_DIR);
         let kept = self.data_before(cluster.uuid());
         let prepared = prepare(self.dir, cluster, backup).map_err(in_dir)?;
-        // The former data must never have a name that calls it unfinished. And between two renames the directory would
-        // look like that of a wiped replica.
+        // The new data is renamed first, so that the former data never has the name of an unfinished directory. Then the
+        // two are swapped atomically: between two renames the replica would look wiped.
         fs::rename(prepared.path(), &kept).map_err(in_dir)?;
         if let Err(error) = renameat_with(CWD, &kept, CWD, &raft, RenameFlags::EXCHANGE) {
-            // Under this name the new data is removed.
+            // Back under its temporary name, the new data is removed when `prepared` is dropped.
             fs::rename(&kept, prepared.path()).ok();
             let why = format!(
                 "nothing is changed, because two directories cannot be exchanged here: {error}. Use `signpost \
@@ -134,7 +134,7 @@ pub(super) fn create(dir: &Path, cluster: &NewCluster, backup: &Backup) -> Resul
     created().map_err(|error| about(dir, error))
 }
 
-/// The data of a new cluster, durable, in a directory of its own below `dir`.
+/// Writes and syncs the data of a new cluster in a temporary directory below `dir`.
 fn prepare(dir: &Path, cluster: &NewCluster, backup: &Backup) -> io::Result<TempDir> {
     let prepared = unfinished_in(dir)?;
     let (tables, index) = (&backup.tables, backup.header.origin.index);
@@ -171,7 +171,6 @@ where
     })
 }
 
-/// Copies what is in one directory into another one.
 fn copy(from: &Path, to: &Path) -> io::Result<()> {
     for entry in fs::read_dir(from)? {
         let entry = entry?;

@@ -31,7 +31,7 @@ pub(super) struct Document {
     pub(super) topics: ByName<ByName<TopicSettings>>,
 }
 
-/// A JSON object in which no name may stand twice. A plain map would drop one of the two silently.
+/// A JSON object that refuses duplicate names. A plain map would silently drop one of the two entries.
 #[derive(Debug, Default, Serialize)]
 pub(super) struct ByName<T>(pub(super) BTreeMap<String, T>);
 

@@ -14,16 +14,16 @@ use crate::failure::{Failure, about};
 use crate::new_file::{not_written, parent, unfinished};
 use crate::output;
 
-/// No more is downloaded. Replicas accept no larger snapshot from each other.
+/// The limit of a download. Replicas accept no larger snapshot from each other.
 const DOWNLOAD_BYTES_MAX: u64 = 16 << 30;
 
-/// This much of a file tells its kind.
+/// How many bytes at the start of a file are read to detect its kind.
 const BEGINNING_BYTES: u64 = 64;
 
 /// How the files of gzip, zstd, xz, bzip2 and zip begin.
 const PACKED: [&[u8]; 5] = [b"\x1f\x8b", b"\x28\xb5\x2f\xfd", b"\xfd7zXZ", b"BZh", b"PK\x03\x04"];
 
-/// The kinds of files that operators have at hand. On a bad day they get mixed up, and are given to the wrong command.
+/// The kinds of files that operators may confuse during an incident, and give to the wrong command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum FileKind {
     Backup,
@@ -33,7 +33,7 @@ pub(crate) enum FileKind {
 }
 
 impl FileKind {
-    /// What a file looks like. A pipe is not looked at, because it can be read only once.
+    /// Detects a file's kind from its first bytes. A pipe is not inspected, because it can be read only once.
     pub(super) fn of(path: &Path) -> Option<Self> {
         let (file, mut bytes) = (path.is_file().then(|| File::open(path))?.ok()?, Vec::new());
         file.take(BEGINNING_BYTES).read_to_end(&mut bytes).ok()?;

@@ -16,7 +16,7 @@ use crate::failure::{FAILED, Failure, UNKNOWN, about};
 use crate::output::{self, Format};
 use crate::text;
 
-/// No export is larger. One of 100,000 topics on four brokers has some 60 MiB.
+/// The largest export that is read. One of 100,000 topics on four brokers has about 60 MiB.
 const FILE_BYTES_MAX: u64 = 512 << 20;
 
 /// This many writes are under way at a time.
@@ -34,7 +34,7 @@ enum Change<'d> {
 }
 
 impl Change<'_> {
-    /// Returns the brokers that do not have it yet.
+    /// Makes the change. Returns the brokers that do not have it yet.
     async fn make(&self, client: &Client) -> Result<Vec<MissingBroker>, CallError> {
         match *self {
             Self::Kv { namespace, key, value } => {
@@ -54,7 +54,7 @@ struct Imported {
     topics: usize,
     /// By broker name: how many of the topics it does not have yet.
     missing_brokers: BTreeMap<String, usize>,
-    /// By broker name: why it does not have the last of these.
+    /// By broker name: why it does not have the last of those topics.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     reasons: BTreeMap<String, String>,
 }
@@ -131,8 +131,8 @@ fn parse(text: &str) -> Result<Document, String> {
     }
 }
 
-/// Brokers of another installation often have other names, and without a master a topic's settings may not be known. That
-/// is said before anything is written.
+/// Fails, before anything is written, if a broker in the file has no registered master. Brokers of another installation
+/// often have other names, and without a master a topic's settings may not be known.
 async fn check_brokers(client: &Client, document: &Document) -> Result<(), Failure> {
     let brokers = client.brokers(ReadMode::Linearizable).await?.value.brokers;
     let known: BTreeSet<_> = brokers.iter().filter(|it| it.id == 0).map(|it| &it.name).collect();

@@ -137,7 +137,7 @@ pub(crate) struct OutputFile {
     overwrite: bool,
 }
 
-/// Parses the name of a file to write. Whoever writes `-` expects its content on stdout, and would pipe a message on.
+/// Parses the name of a file to write. Refuses `-`: its user expects the content on stdout, but would get only a message.
 pub(crate) fn file_to_write() -> impl TypedValueParser<Value = PathBuf> {
     PathBufValueParser::new().try_map(|path| match path.as_os_str() == "-" {
         true => Err("expected the name of a file: this command does not write it to stdout"),
@@ -158,7 +158,7 @@ pub(crate) struct FirstReplica {
 }
 
 impl BackupAction {
-    /// The name cluster, if it is asked over HTTP.
+    /// The name cluster that this action calls over HTTP. `None` means that it calls none.
     pub(crate) fn target(&self) -> Option<&Target> {
         match self {
             BackupAction::Save(Save { from_dir: None, target, .. })
@@ -211,7 +211,7 @@ async fn save(options: &Save, format: Format) -> Result<(), Failure> {
 struct Summary {
     #[serde(flatten)]
     header: Header,
-    /// As `GET /v1/cluster` shows it.
+    /// The tables' digest, in the format of `GET /v1/cluster`.
     digest: String,
     brokers: usize,
     topics: usize,

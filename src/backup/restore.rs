@@ -22,7 +22,7 @@ use crate::output::{self, Format};
 use crate::serve::namesrv;
 use crate::{settings, units};
 
-/// How often a replica is asked again that does not answer yet.
+/// The pause before a replica that has not answered is asked again.
 const ASK_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) async fn restore(options: &Restore, format: Format) -> Result<(), Failure> {
@@ -127,7 +127,7 @@ impl RestorePlan {
     fn of(first: &FirstReplica) -> Result<Self, Failure> {
         let wrong = |why| Failure::usage(format!("the options of the replica, after `--`: {why}"));
         let command = ["signpost", "namesrv"].map(OsString::from);
-        // Operators copy the whole command of the replica from its unit.
+        // Operators copy the replica's whole command line from its systemd unit.
         let is_ours = |program| Path::new(program).ends_with("signpost");
         let options = match &first.options[..] {
             [name, options @ ..] if name == "namesrv" => options,

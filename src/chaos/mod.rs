@@ -1,5 +1,5 @@
-//! `signpost chaos`: parses what is wanted, enters namespaces, shows how far the run is, prints the
-//! verdict and writes the report. The run itself is the crate `signpost-chaos`'s.
+//! `signpost chaos`: parses the options, enters namespaces, shows the run's progress, prints the
+//! verdict and writes the report. The crate `signpost-chaos` performs the run itself.
 
 mod options;
 
@@ -38,7 +38,7 @@ use crate::output::{self, Format};
 use crate::stop;
 use crate::units::readable_duration;
 
-/// Between two looks at how far a run is.
+/// How often the progress bar is updated.
 const LOOK_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(crate) async fn run(options: &ChaosArgs, format: Format) -> Result<u8, Failure> {
@@ -160,7 +160,7 @@ async fn run_series(options: &ChaosArgs, format: Format) -> Result<u8, Failure> 
     Ok(exit_code(summary.verdict))
 }
 
-/// Makes a run that lasts for `duration`, and shows meanwhile what goes on.
+/// Performs a run that lasts for `duration`, and shows its progress.
 async fn with_progress<T>(
     duration: Duration,
     run: impl AsyncFnOnce(oneshot::Sender<Watch>) -> T,
@@ -170,7 +170,7 @@ async fn with_progress<T>(
     run(live).await
 }
 
-/// Shows what goes on, until it is aborted.
+/// Updates the progress bar until the task is aborted.
 async fn show(seen: oneshot::Receiver<Watch>, duration: Duration) {
     let Ok(live) = seen.await else { return };
     let bar = ProgressBar::with_draw_target(Some(duration.as_secs()), ProgressDrawTarget::stderr());
@@ -202,7 +202,7 @@ struct Finished {
     network: String,
     #[serde(flatten)]
     judgement: Judgement,
-    /// The report.
+    /// The HTML report.
     #[serde(skip)]
     page: String,
     #[serde(skip)]

@@ -16,7 +16,7 @@ use crate::failure::Failure;
 
 /// The name that stands for every built-in scenario in turn.
 pub(super) const ALL: &str = "all";
-/// No series is longer.
+/// The most runs that one series may have.
 const SEEDS_MAX: u64 = 100_000;
 
 /// Breaks a cluster of its own in every way it can, and proves that no promise was broken
@@ -143,7 +143,7 @@ fn named(name: &str) -> Result<Scenario, String> {
     Scenario::read(&std::fs::read_to_string(name).map_err(|error| error.to_string())?)
 }
 
-/// How to run the same again.
+/// The command line that repeats this run.
 pub(super) fn command_of(options: &ChaosArgs, seed: u64, scenario: &Scenario) -> String {
     let mut command = ["signpost", "chaos", "--seed", &seed.to_string()].map(String::from).to_vec();
     if !options.observe.is_empty() {
@@ -185,7 +185,7 @@ pub(super) fn planned_runs(options: &ChaosArgs) -> Result<Vec<PlannedRun>, Failu
         None => (options.seed.unwrap_or(1), names.len() as u64),
     };
     let planned = (0..count).map(|number| first.wrapping_add(number)).map(|seed| {
-        // Whichever seeds are asked for, one seed is always of one scenario.
+        // A seed always selects the same scenario, whichever range of seeds is asked for.
         let name = names[(seed % names.len() as u64) as usize].clone();
         let one = ChaosArgs { scenario: name, ..options.clone() };
         Ok(PlannedRun { name: scenario(&one)?.name, seed, words: words(&one) })
@@ -193,7 +193,7 @@ pub(super) fn planned_runs(options: &ChaosArgs) -> Result<Vec<PlannedRun>, Failu
     planned.collect()
 }
 
-/// `3..=7`, `3..8` or `3`.
+/// Parses `3..=7`, `3..8` or `3` into the first and the last seed.
 fn parse_seeds(text: &str) -> Result<(u64, u64), String> {
     const EXPECTED: &str = "expected seeds from..=to, such as 1..=100";
     let number = |text: &str| text.trim().parse::<u64>().map_err(|_| EXPECTED.to_owned());

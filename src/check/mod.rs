@@ -21,7 +21,7 @@ use crate::output::{self, Format, Table};
 use crate::serve;
 use crate::settings::{self, OptionValue, Settings, Source};
 
-/// Options that differ between processes which share a file, with values that do no harm: the units
+/// Options that differ between processes which share a file, each with a harmless placeholder. The systemd units
 /// in `deploy/` give them on the command line.
 const BY_UNIT: [(&str, &str); 3] =
     [("node-id", "1"), ("name", "broker"), ("data-dir", "/the/command/line/says")];
@@ -61,7 +61,7 @@ pub(crate) enum Service {
     Broker,
 }
 
-/// What programs get.
+/// The result of the check. It is also the JSON output.
 #[derive(Debug, Serialize)]
 struct CheckReport {
     /// All services would start.
@@ -77,7 +77,7 @@ struct Verdict {
     ok: bool,
     /// Why it would not start.
     problems: Vec<String>,
-    /// What may be meant so, or may be otherwise where and when the service starts.
+    /// Findings that may be intended, or may not apply where and when the service starts.
     warnings: Vec<String>,
     /// Options that the command line must add.
     left_open: Vec<String>,
@@ -137,7 +137,7 @@ async fn judge(service: &'static str, mut args: Vec<OsString>) -> Verdict {
                     break;
                 };
                 found.problems.push(problem.clone());
-                // It begins with the option's name.
+                // A problem begins with the option's name.
                 let option = problem.split([' ', ':']).next().unwrap_or_default().trim_matches('`');
                 let is_in_file =
                     |one: &OptionValue| one.option == option && one.from == Source::File;
@@ -168,7 +168,7 @@ async fn judge(service: &'static str, mut args: Vec<OsString>) -> Verdict {
     Verdict { ok: found.problems.is_empty(), options, ..found }
 }
 
-/// What the service itself would have against its options.
+/// Why the service itself would refuse its options. `None` means that it would accept them.
 async fn problem_of(command: &mut Command, found: &mut Verdict) -> Option<String> {
     match command {
         Command::Namesrv(options) => {
@@ -184,7 +184,7 @@ async fn problem_of(command: &mut Command, found: &mut Verdict) -> Option<String
         }
         Command::Broker(options) => {
             let mut config = serve::broker::prepare(options).await;
-            // Where the broker starts, hosts may be resolved that are not here: those are doubtful only.
+            // A host name that does not resolve here may resolve where the broker starts, so that is only a warning.
             if let Some(why) = config.as_ref().err().filter(|why| why.code != USAGE) {
                 if !found.warnings.contains(&why.message) {
                     found.warnings.push(why.message.clone());

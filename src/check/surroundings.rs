@@ -68,7 +68,7 @@ async fn of_replica(options: &namesrv::NamesrvArgs, found: &mut Verdict) {
             count - 1
         ));
     }
-    // Brokers renew four times in a ttl. A longest election is twice the upper end.
+    // Brokers renew four times in a ttl. An election takes at most twice the longest election timeout.
     let election = 2 * options.election_timeout.end;
     if options.timings.lease_ttl / 4 < election {
         found.warnings.push(format!(
@@ -92,7 +92,7 @@ async fn of_replica(options: &namesrv::NamesrvArgs, found: &mut Verdict) {
 }
 
 async fn of_broker(options: &broker::BrokerArgs, found: &mut Verdict) {
-    // A start has refused them if they cannot be read.
+    // If the addresses cannot be parsed, the check of the options has already reported that.
     let replicas = options.replicas().unwrap_or_default();
     let remoting = replicas.iter().filter(|replica| port_of(replica) == REMOTING_PORT.to_string());
     found.warnings.extend(remoting.map(|replica| {

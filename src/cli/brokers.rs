@@ -16,7 +16,7 @@ pub(crate) struct BrokersArgs {
     freshness: Freshness,
 }
 
-/// Lists them, as of one index.
+/// Lists the brokers, as of one log index.
 pub(crate) async fn run(options: &BrokersArgs, format: Format) -> Result<u8, Failure> {
     let answer = options.target.client()?.brokers(options.freshness.mode()).await;
     let list = options.freshness.value_of(answer)?;

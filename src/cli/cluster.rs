@@ -147,7 +147,7 @@ async fn is_member(client: &Client, id: u64) -> Result<bool, Failure> {
 
 async fn members(client: &Client) -> Result<Vec<Member>, Failure> {
     let mut status = client.cluster_status().await?.value;
-    // Such a replica does not know the members. It refuses reads, so a read moves the client to another one.
+    // A waiting or removed replica does not know the members. It refuses reads, so a read moves the client to another one.
     let is_outside = matches!(&*status.role, "waiting" | "removed");
     if is_outside && client.clusters(ReadMode::AnyLocal).await.is_ok() {
         status = client.cluster_status().await?.value;

@@ -1,4 +1,4 @@
-//! How a command reaches the name cluster: whom it trusts there, and how it shows who it is.
+//! How a command reaches the name cluster: which certificates it trusts, and how it authenticates.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -12,10 +12,10 @@ use super::tls::TlsOptions;
 use crate::failure::Failure;
 use crate::text;
 
-/// No token file is larger.
+/// The largest token file that is read.
 const TOKEN_BYTES_MAX: u64 = 4096;
 
-/// How often a running command looks whether it has another token.
+/// How often a running command reads its token file again.
 const LOOK_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Clone, Default, Args)]
@@ -61,7 +61,7 @@ impl ClusterAccess {
         self.tls.load_and_follow().and_then(|keys| dialer(keys, replicas)).map_err(Failure::usage)
     }
 
-    /// A client of these replicas, which shows no token yet.
+    /// A client of these replicas. It has no token yet.
     pub(crate) fn client(&self, replicas: &[String], options: Options) -> Result<Client, Failure> {
         Client::with_dialer(replicas, options, self.dialer(replicas)?).map_err(Failure::usage)
     }
@@ -137,7 +137,7 @@ mod tests {
         assert!(anonymous.token().expect("no file").is_none());
         std::fs::write(file.path(), "-----BEGIN\na-key\n").expect("written");
         assert!(access.token().expect_err("a key").contains("holds no token"));
-        // What is no text is told by its line, not by what stands there.
+        // For a file that is not text, the error names the line but does not quote it.
         std::fs::write(file.path(), b"a-token\xFF").expect("written");
         assert!(!access.token().expect_err("no text").contains("a-token"));
     }

@@ -1,4 +1,4 @@
-//! `signpost history` and `explain`: the last changes in the name cluster, and those that have made a route as it is.
+//! `signpost history` and `explain`: the last changes in the name cluster, and those that led to a topic's route.
 
 use std::time::Duration;
 
@@ -16,9 +16,9 @@ use crate::units::utc_time;
 
 /// How long one call of `--follow` waits for changes.
 const WAIT: Duration = Duration::from_secs(20);
-/// Between two calls of `--follow` while no replica answers.
+/// The pause between two calls of `--follow` while no replica answers.
 const PAUSE: Duration = Duration::from_secs(1);
-/// The most that a replica answers at once.
+/// The most events that a replica returns in one answer.
 const LIMIT_MAX: u64 = 1_000;
 const TOPICS_NAMED: usize = 3;
 const BROKERS_NAMED: usize = 5;

@@ -43,7 +43,7 @@ pub(crate) fn run(options: &ManArgs) -> Result<u8, Failure> {
     Ok(OK)
 }
 
-/// Its footer names the program, where it would else name the last word of the command.
+/// The command's page. Its footer names the program; by default it would name the command's last word.
 fn page_of(command: &Command) -> Man {
     Man::new(command.clone()).source(concat!("signpost ", env!("CARGO_PKG_VERSION")))
 }

@@ -1,11 +1,11 @@
-//! The command line: the list of commands, and the short ones whole. The others have their options beside their code.
+//! The command line: the list of commands, and the code of the short ones. The others have their options beside their code.
 //!
 //! Options that several commands share:
 //!
 //! | file | says |
 //! | --- | --- |
 //! | `target` | which name cluster is asked, about which topic, and how fresh its answer must be |
-//! | `cluster_access` | whom a command trusts there, and how it shows who it is |
+//! | `cluster_access` | which certificates a command trusts in the name cluster, and how it authenticates |
 //! | `broker_access` | the same for brokers |
 //! | `tls` | where certificates and keys are, and what a port serves |
 
@@ -107,12 +107,12 @@ impl Command {
         matches!(self, Command::Namesrv(_) | Command::Broker(_))
     }
 
-    /// Services tell what they do; other commands speak up only when something is wrong.
+    /// Services log what they do; other commands log only problems.
     pub(crate) fn default_log_filter(&self) -> &'static str {
         match self {
             Command::Chaos(options) if !options.as_consumer.is_empty() => "warn",
-            // Its clients send their tokens in plain text, in networks that the run has made itself, and they use
-            // brokers that it kills.
+            // These warnings are expected in a chaos run: its clients send tokens in plain text, in networks that the run
+            // has made itself, and they use brokers that the run kills.
             Command::Chaos(_) => "warn,signpost_client::token=error,signpost_mq=error",
             service if service.is_service() => "info",
             _ => "warn",

@@ -37,7 +37,7 @@ impl RouteArgs {
     }
 }
 
-/// What programs get.
+/// The form for `-o json`.
 #[derive(Debug, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct ShownRoute<'a> {

@@ -17,7 +17,7 @@ use crate::{output, units};
 /// The replicas of `signpost dev`.
 const DEV_REPLICAS: &str = "http://127.0.0.1:8876,http://127.0.0.1:8886,http://127.0.0.1:8896";
 
-/// How long a replica on this machine may take to be connected to.
+/// The timeout for connecting to a replica on this machine.
 const CONNECT_PATIENCE: Duration = Duration::from_millis(100);
 
 /// Options of every command that asks a name cluster; before or after its subcommand.
@@ -48,7 +48,7 @@ pub(crate) struct Topic {
 }
 
 impl Topic {
-    /// Its name. What is given by its place wins over a variable or a file.
+    /// The topic's name. The positional argument wins over an environment variable or a file.
     pub(crate) fn name(&self) -> &str {
         self.first.as_ref().or(self.topic.as_ref()).map_or("", String::as_str)
     }
@@ -75,7 +75,7 @@ impl Freshness {
         self.asked().unwrap_or(ReadMode::Linearizable)
     }
 
-    /// `None` means that nobody has said how fresh.
+    /// The read mode that `--consistency` asks for. `None` means that the option is not given.
     pub(crate) fn asked(self) -> Option<ReadMode> {
         self.consistency.map(|consistency| match consistency {
             Consistency::Linearizable => ReadMode::Linearizable,
@@ -83,7 +83,7 @@ impl Freshness {
         })
     }
 
-    /// The value of an answer. If a replica has given it by itself, that is said on stderr.
+    /// The value of an answer. For a local read it also prints on stderr how fresh the answer is.
     pub(crate) fn value_of<T>(self, answer: CallResult<T>) -> Result<T, Failure> {
         let Answer { value, freshness } = answer.map_err(|error| self.unanswered(error))?;
         if self.consistency == Some(Consistency::Local) {
@@ -96,7 +96,7 @@ impl Freshness {
         Ok(value)
     }
 
-    /// Why there is no answer, and how there may be one.
+    /// Turns the error into a failure, and suggests `--consistency local` if that could help.
     pub(crate) fn unanswered(self, error: CallError) -> Failure {
         let reason = error.problem().and_then(|problem| problem.reason.as_deref());
         let unconfirmed =
@@ -107,13 +107,13 @@ impl Freshness {
     }
 }
 
-/// Which topic may have been meant by one that does not exist, as the end of a sentence.
+/// Suggests an existing topic with a similar name, as `; did you mean …?`. The text is empty if there is none.
 pub(crate) async fn other_topic(client: &Client, topic: &str) -> String {
-    /// Letters that one gets wrong, whatever their case.
+    /// The largest edit distance of a suggestion. Case is ignored.
     const SLIPS_MAX: usize = 2;
     let Ok(answer) = client.topics(ReadMode::AnyLocal).await else { return String::new() };
     let wanted = topic.to_lowercase();
-    // A short name is not like another one only because both are short.
+    // Short names get a lower limit, or any two of them would count as similar.
     let slips_max = SLIPS_MAX.min(wanted.chars().count() / 3);
     let topics = answer.value.topics.into_iter();
     let slips =
@@ -134,7 +134,7 @@ impl Target {
     pub(crate) fn client(&self) -> Result<Client, Failure> {
         let options = ClientOptions { call_timeout: self.timeout, ..ClientOptions::default() };
         let client = self.access.client(&self.replicas(), options)?;
-        // Most commands need no token. A variable that names a file of administrators must not keep others from them.
+        // Most commands need no token. They must work even if a variable names a file that only administrators can read.
         match self.access.token() {
             Ok(token) => client.set_token(token),
             Err(why) => tracing::warn!("{why}: going on without a token"),
@@ -157,15 +157,15 @@ impl Target {
         self.client()
     }
 
-    /// Asks each of the replicas by itself.
+    /// A prober, which asks one replica at a time.
     pub(crate) fn prober(&self) -> Result<Prober, Failure> {
         let dialer = self.access.dialer(&self.replicas())?;
         // The client warns of a token that cannot be read.
         Ok(Prober { dialer, token: self.access.token().unwrap_or_default(), timeout: self.timeout })
     }
 
-    /// Says which of the replicas that were asked has been given by its port of RocketMQ's protocol.
-    /// `has_told`: whatever they answered was told already.
+    /// Warns of each replica address that has the port of RocketMQ's protocol instead of the HTTP port.
+    /// `has_told` means that the command has already shown the replicas' error answers.
     pub(crate) async fn tell_wrong_ports(&self, has_told: bool) {
         let client = self.access.client(&self.replicas(), ClientOptions::default());
         let (Ok(client), Ok(prober)) = (client, self.prober()) else { return };
@@ -174,8 +174,8 @@ impl Target {
         }
     }
 
-    /// The replicas, each by itself. Of those that nobody has named only the ones that are there: on a
-    /// machine with one replica the two others of `signpost dev` would be told to be unreachable.
+    /// The replicas' addresses. Of the default addresses it returns only those that accept a connection, if any does: on a
+    /// machine with one replica, the other two of `signpost dev` would be reported as unreachable.
     pub(crate) fn replicas(&self) -> Vec<String> {
         let given = units::listed(&self.namesrv);
         if given.join(",") != DEV_REPLICAS {

@@ -46,7 +46,7 @@ impl TlsOptions {
         self.files() != TlsFiles::default()
     }
 
-    /// Whether a certificate is named that shows others who this is.
+    /// Whether a certificate for this process is named.
     pub(crate) fn has_certificate(&self) -> bool {
         self.files().certificate.is_some()
     }
@@ -93,7 +93,7 @@ impl TlsOptions {
 }
 
 impl PortProtocol {
-    /// What a port serves. Unless it is `asked` for something, that is both if there is a certificate.
+    /// Chooses what a port serves. The default is both TLS and plain text if there is a certificate, else plain text.
     ///
     /// # Errors
     /// TLS is asked for, and there is no certificate.

@@ -106,7 +106,7 @@ pub(crate) async fn run(options: &TopicArgs, format: Format) -> Result<u8, Failu
 async fn run_create(client: &Client, create: &Create, format: Format) -> Result<(), Failure> {
     let names = match units::listed(&create.brokers) {
         _ if create.brokers.is_empty() => brokers_of(client, create.cluster.as_deref()).await?,
-        // As from `--brokers "$BROKERS"` when there is no such variable: not all of them are meant.
+        // An empty list, as from `--brokers "$BROKERS"` with an unset variable, must not mean all brokers.
         none if none.is_empty() => {
             return Err(Failure::usage("--brokers: expected at least one name"));
         }
@@ -142,7 +142,7 @@ async fn run_create(client: &Client, create: &Create, format: Format) -> Result<
     Ok(output::answer(format, &changed, || text + &missing(&changed))?)
 }
 
-/// What the change of an existing topic does at this broker that the user may not have meant.
+/// A warning if the change of an existing topic has an effect at this broker that the user may not intend.
 fn warning(create: &Create, before: &[QueueData], broker: &str) -> Option<String> {
     let (topic, new) = (&create.topic, TopicConfig::default());
     if let Some(present) = before.iter().find(|queues| queues.broker_name == broker) {

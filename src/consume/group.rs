@@ -14,7 +14,7 @@ use super::{ConsumeArgs, StartAt};
 use crate::failure::{Failure, OK};
 use crate::output::{self, Format};
 
-/// How often a run without `--follow` looks whether it is done.
+/// How often a run without `--follow` checks whether it is done.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
 /// Shows messages until it is done or stopped, and then hands its queues over.
@@ -115,7 +115,7 @@ async fn show(
     while left > 0 {
         tokio::select! {
             delivery = consumer.recv() => {
-                // A reader that has gone away must not make the group pass messages that nobody has seen.
+                // If stdout is closed, the group's progress must not move past messages that nobody has seen.
                 let shown = ShownMessage::of(delivery.record(), &delivery.queue().broker_name);
                 let printed = output::streamed(format, &shown, || shown.for_people());
                 if !matches!(printed, Ok(true)) {

@@ -31,7 +31,7 @@ use crate::stop;
 
 /// Messages read ahead of what is shown.
 const READ_AHEAD: usize = 64;
-/// How long a name cluster may take over a linearizable read before a local one has to do: longer than an
+/// How long to wait for a linearizable read before falling back to a local one. It is longer than an
 /// election.
 const QUORUM_PATIENCE: Duration = Duration::from_secs(1);
 

@@ -32,11 +32,11 @@ use crate::output::complain;
 const MAX_MESSAGES: i32 = 32;
 /// How long a broker may hold a pull while there is nothing.
 const HOLD: Duration = Duration::from_secs(15);
-/// Beyond that: stock brokers look at held pulls every 5 s.
+/// The timeout of a request. It exceeds `HOLD`, because stock brokers check held pulls only every 5 s.
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// Between two looks at the route of a topic that is followed.
+/// How often the route of a followed topic is read again.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
-/// Before a broker is asked again that had nothing or did not answer.
+/// The pause before a broker is asked again, after it had no messages or did not answer.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// A queue, and where its master is, if it has one.
@@ -104,7 +104,7 @@ impl QueueReader {
     }
 
     /// Follows these queues and all that are added: over restarts of brokers and replicas, and to a broker's new
-    /// address. Ends with its task only.
+    /// address. It runs until its task is aborted.
     pub(super) async fn follow(self, names: Names, topic: String, mut queues: Vec<Queue>) {
         let mut masters = BTreeMap::<String, Arc<Mutex<Master>>>::new();
         let (mut known, mut reading, mut was_denied) = (BTreeSet::new(), JoinSet::new(), false);
@@ -143,7 +143,7 @@ impl QueueReader {
         let swap_silent = |is_silent| std::mem::replace(&mut master.lock().is_silent, is_silent);
         while !self.messages.is_closed() {
             if queue.id > master.lock().last_id {
-                // Its last failure says nothing about the broker.
+                // The queue has left the route, so its last failure says nothing about the broker.
                 master.lock().is_silent &= !std::mem::take(&mut has_failed);
                 sleep(PAUSE).await;
                 continue;
@@ -190,8 +190,8 @@ impl QueueReader {
         }
     }
 
-    /// The records from an offset on, and where to go on, which may lie before that offset. While there are none, the
-    /// broker may hold the pull this long.
+    /// Returns the records from `offset` on, and the next offset to pull, which may be lower than `offset`. While there
+    /// are no records, the broker may hold the pull for `hold`.
     async fn pull(
         &self,
         queue: &Queue,
@@ -221,7 +221,7 @@ impl QueueReader {
         self.ask(queue, command, &PULLED, read).await
     }
 
-    /// The offset of a place in the queue. For a time it may be that of the message before.
+    /// The offset of a place in the queue. For `StartFrom::Time` it may be that of the last message before that time.
     pub(super) async fn offset(&self, queue: &Queue, place: StartFrom) -> Result<i64, Failure> {
         let Queue { topic, broker, id, .. } = queue;
         let ext = ExtFields::new().with("topic", topic).with("queueId", id).with("bname", broker);

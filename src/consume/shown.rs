@@ -9,7 +9,7 @@ use signpost_remoting::message::{StoredMessage, properties};
 use crate::text::printable;
 use crate::units::utc_time;
 
-/// No body inflates to more here; brokers take up to 4 MiB unless told otherwise.
+/// The limit of a decompressed body. Brokers accept up to 4 MiB by default.
 const BODY_BYTES_MAX: usize = 64 << 20;
 
 /// The form for `-o json`.
@@ -27,7 +27,7 @@ pub(super) struct ShownMessage {
     reconsume_times: i32,
     flag: i32,
     properties: BTreeMap<String, String>,
-    /// Decompressed; null when it is no text.
+    /// The decompressed body; null if it is not text.
     body: Option<String>,
     /// The body, if it is not text.
     #[serde(skip_serializing_if = "Option::is_none")]

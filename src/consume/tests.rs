@@ -25,7 +25,7 @@ use super::shown::ShownMessage;
 /// The offset of the oldest message.
 const FIRST: i64 = 5;
 
-/// The tags of its messages.
+/// A fake broker. It holds the tag of each of its messages.
 struct Broker(Mutex<Vec<&'static str>>);
 
 /// A message of queue 2 as the broker has it, with one property.

@@ -23,7 +23,7 @@ use crate::units::{exact_duration, readable_duration};
 /// How long traffic flows before and after a kill.
 const BEFORE_KILL: Duration = Duration::from_millis(1000);
 const AFTER_KILL: Duration = Duration::from_millis(2000);
-/// What a busy machine may add to the time in which a killed broker is gone.
+/// Extra time that a busy machine may need to remove a killed broker from the routes.
 const EXPIRY_SLACK: Duration = Duration::from_secs(1);
 /// A topic of the pair alone, so that no other broker can take its messages.
 const PAIR_TOPIC: &str = "payments";
@@ -223,7 +223,7 @@ async fn gone_from(replica: SocketAddr, broker: &str) -> Instant {
     }
 }
 
-/// Waits until a send is acknowledged that began after `moment`, and returns when that was.
+/// Waits until a send that began after `moment` is acknowledged. Returns the time of the acknowledgement.
 async fn first_send_after(traffic: &Traffic, moment: Duration) -> Result<Duration, Failure> {
     let first = traffic.first_after(moment, Operation::is_send).await;
     first.ok_or_else(|| Failure::failed("no master of the pair acknowledges a message"))

@@ -27,10 +27,10 @@ use crate::{output, stop};
 
 /// How long anything that should happen soon may take.
 const PATIENCE: Duration = Duration::from_secs(15);
-/// Between two looks at something that is awaited.
+/// How often an awaited condition is checked.
 const LOOK_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Offsets that are tried, spread over the ports below those that systems hand out themselves.
+/// How many port offsets are tried. They are spread over the ports below the ephemeral range.
 const OFFSETS_TRIED: u16 = 100;
 const OFFSET_STEP: u16 = 191;
 
@@ -60,7 +60,7 @@ pub(crate) async fn run(options: &DemoArgs) -> Result<u8, Failure> {
     let cluster = DevCluster::prepare(plan)?;
     let mut story = Story::new(&cluster, begun);
     let played = stop.run_until_cancelled(story.play()).await;
-    // Before anything else: what runs keeps writing to the directory.
+    // The cluster stops first, because running processes keep writing to the directory.
     cluster.stop().await;
     let audited = match played {
         Some(Ok(())) => story.audit().await,
@@ -89,7 +89,7 @@ fn plan(options: &DemoArgs, directory: &std::path::Path) -> Result<Plan, Failure
         scan_interval: options.scan_interval,
         security: None,
     };
-    // Several demos at once begin at different places.
+    // Demos that run at the same time start at different offsets.
     let start = u16::try_from(std::process::id() % u32::from(OFFSETS_TRIED)).unwrap_or(0);
     for turn in 0..OFFSETS_TRIED {
         plan.port_offset = 1000 + (start + turn) % OFFSETS_TRIED * OFFSET_STEP;

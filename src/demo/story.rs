@@ -30,12 +30,12 @@ const QUEUES: u32 = 4;
 /// How long messages flow before anything happens.
 const FIRST_FLOW: Duration = Duration::from_millis(1000);
 
-/// A quiet time counts when no election came between; how often that is tried.
+/// How many times the quiet time is tried. An attempt counts only if no election happens during it.
 const QUIET_ATTEMPTS: u32 = 3;
 
 /// One replica may take this long to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long they may take to come to the same index, while nothing is written.
+/// How long the replicas may take to reach the same index, while nothing is written.
 const AGREEMENT_TIMEOUT: Duration = Duration::from_secs(5);
 const AGREEMENT_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -53,7 +53,7 @@ impl<'a> Story<'a> {
         Self { cluster, begun, verdict: DemoVerdict::default(), sends: Vec::new() }
     }
 
-    /// Plays it to its end, unless something happens that it cannot go on with.
+    /// Plays all acts, unless an error ends the story early.
     pub(super) async fn play(&mut self) -> Result<(), Failure> {
         self.brokers_register_once().await?;
         let producer = self.a_producer_sends().await?;
@@ -130,7 +130,7 @@ impl<'a> Story<'a> {
             if term == later_term {
                 return Ok((before, after));
             }
-            // A term begins with an entry of its own, which no heartbeat has written.
+            // A new leader appends an entry, which would be mistaken for a write by a heartbeat.
             say("An election came between; once more.");
         }
         Err(Failure::failed("leadership does not stay: this machine is too busy to show anything"))

@@ -91,7 +91,7 @@ impl Traffic {
         self.recorder.now()
     }
 
-    /// Waits until one of the wanted calls is acknowledged that began after `moment`, and returns when that was.
+    /// Waits until a wanted call that began after `moment` is acknowledged. Returns the time of the acknowledgement.
     pub(super) async fn first_after(
         &self,
         moment: Duration,
@@ -119,7 +119,7 @@ pub(super) struct Counts {
     pub(super) retried: u64,
     pub(super) failed: u64,
     pub(super) unknown: u64,
-    /// How long the slowest took that was done.
+    /// The duration of the slowest successful call.
     pub(super) slowest: Duration,
     pub(super) last_failure: String,
 }
@@ -145,7 +145,7 @@ impl Counts {
         tally
     }
 
-    /// The messages among these calls.
+    /// Counts the sends among these calls.
     pub(super) fn of_sends(operations: &[Operation]) -> Self {
         Self::of(operations, Operation::is_send)
     }

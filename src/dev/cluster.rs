@@ -31,7 +31,7 @@ pub(crate) struct Group {
     pub(crate) in_sync: Vec<&'static str>,
 }
 
-/// Three replicas and some brokers on well-known ports. Its processes end with this one.
+/// Three replicas and some brokers on well-known ports. Their processes end when this process ends.
 pub(crate) struct DevCluster {
     pub(crate) plan: Plan,
     pub(crate) local: LocalCluster,
@@ -63,11 +63,11 @@ impl DevCluster {
         Ok(Self { plan, local, client, is_new })
     }
 
-    /// Lets a new cluster use all that this release has; kept data may be that of an earlier one. Enforces access
-    /// control, if this cluster is to have it. That comes before the brokers, which show that they are let in.
+    /// Finishes the upgrade of a new cluster; kept data may be of an earlier release. Enforces access control, if this
+    /// cluster is to have it. That comes before the brokers start, so that their start proves that they are admitted.
     pub(crate) async fn set_up(&self) -> Result<(), Failure> {
         match &self.plan.security {
-            // Groups need it, and a first start may have been interrupted before this.
+            // Groups need a finished upgrade, and a first start may have been interrupted before this call.
             None if self.is_new || *self.plan.brokers == PAIRS => {
                 patiently(|| self.client.finish_upgrade()).await
             }
@@ -91,7 +91,7 @@ impl DevCluster {
         Ok(())
     }
 
-    /// What a broker that starts has not done yet.
+    /// What a starting broker has not done yet. `None` means that it is ready.
     async fn missing_of(&self, broker: &BrokerPlan) -> Option<String> {
         let BrokerPlan { process, name, .. } = broker;
         let listed = self.client.brokers(ReadMode::Linearizable).await;
@@ -105,7 +105,7 @@ impl DevCluster {
         is_behind.then(|| format!("{process} is not in sync"))
     }
 
-    /// The groups by name, if the name cluster tells them.
+    /// The groups by name. `None` means that the call to the name cluster failed.
     pub(crate) async fn groups(&self) -> Option<BTreeMap<String, Group>> {
         let groups = self.client.groups().await.ok()?.value.groups.into_iter().map(|group| {
             let processes = |wanted: &dyn Fn(&GroupMember) -> bool| -> Vec<&'static str> {

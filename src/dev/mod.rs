@@ -34,7 +34,7 @@ use crate::units::{exact_duration, readable_duration};
 use crate::{output, stop};
 
 const LOOK_INTERVAL: Duration = Duration::from_millis(50);
-/// How long one look waits for the groups.
+/// How long one observation waits for the list of groups.
 const GROUPS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Runs three replicas and two brokers on this machine, and says what it sees
@@ -122,7 +122,7 @@ async fn start_and_watch(cluster: &DevCluster, begun: Instant) -> Result<(), Fai
     cluster.start_brokers(&cluster.plan.brokers).await?;
     output::line(format!("… all up after {}\n", readable_duration(begun.elapsed())));
     let begun = Instant::now();
-    // The first look has no time limit for the groups, because the screen names a master.
+    // The first observation does not use `GROUPS_TIMEOUT`, because the introduction must name the masters.
     let groups = cluster.groups().await.unwrap_or_default();
     let mut before = look(cluster, &Picture { groups, ..Picture::default() }).await;
     output::text(&introduction(cluster, &before))?;
@@ -152,7 +152,7 @@ async fn look(cluster: &DevCluster, before: &Picture) -> Picture {
         picture.ends.extend(end.flatten().map(|end| (name, end)));
     }
     let groups = async {
-        // Without a quorum the name cluster does not tell them, and the other news must not wait for that.
+        // Without a quorum the name cluster does not list the groups, and the other observations must not wait for it.
         let asked = (cluster.plan.brokers == PAIRS).then(|| cluster.groups())?;
         timeout(GROUPS_TIMEOUT, asked).await.ok()?
     };
@@ -218,7 +218,7 @@ fn suggestions(cluster: &DevCluster, now: &Picture) -> String {
         (None, 0) | (Some(_), _) => String::new(),
         (None, _) => format!(" --namesrv {}", cluster.local.namesrv()),
     };
-    // As it was typed: under `cargo run` that is the path of the built executable.
+    // The program's name as the user typed it. Under `cargo run` that is the path of the built executable.
     let signpost = std::env::args().next().unwrap_or_else(|| "signpost".to_owned());
     let leader = now.leader.and_then(|(_, id)| cluster.local.pid(id));
     let broker = cluster.local.pid(SINGLES[0].process);

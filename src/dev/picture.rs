@@ -8,25 +8,25 @@ use signpost_local::plan::replica_name;
 use super::cluster::Group;
 use crate::units::readable_duration;
 
-/// One look at the cluster.
+/// One observation of the cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Picture {
     /// Term and number of the leader, by its own status.
     pub(super) leader: Option<(u64, u64)>,
-    /// By process that `dev` has started and that has ended: how it ended, and the line that starts it again.
+    /// For each process that `dev` started and that has ended: how it ended, and the command line that restarts it.
     pub(super) ends: BTreeMap<String, (String, String)>,
     /// By replica: whether a process answers at its address.
     pub(super) answers: BTreeMap<u64, bool>,
-    /// By process of a broker: its registration, if it has one.
+    /// For each broker process: the epoch of its registration, if it has one.
     pub(super) epochs: BTreeMap<&'static str, Option<u64>>,
-    /// By name, as they were told last.
+    /// The groups by name, as the name cluster last reported them.
     pub(super) groups: BTreeMap<String, Group>,
     /// Whether a replica told which brokers are registered.
     pub(super) registered_is_known: bool,
 }
 
-/// What has happened between two looks. `without_leader`: for how long nobody had been seen to
-/// lead before `now`.
+/// What has happened between two observations. `without_leader` is for how long no leader had been seen
+/// before `now`.
 pub(super) fn differences(
     before: &Picture,
     now: &Picture,
@@ -153,7 +153,7 @@ mod tests {
         let again = picture(Some((2, 1)), &[1, 2, 3], [Some(9), Some(6)]);
         assert_eq!(differences(&gone, &again, None), ["a is registered anew (epoch 9)"]);
         assert_eq!(differences(&before, &again, None), ["a is registered anew (epoch 9)"]);
-        // Brokers are not gone only because no replica tells of them.
+        // When no replica lists the brokers, that does not mean that they are gone.
         let blind = Picture { registered_is_known: false, ..gone };
         assert!(differences(&before, &blind, None).is_empty());
         assert!(differences(&blind, &before, None).is_empty());

@@ -30,7 +30,7 @@ pub(crate) struct BrokerPlan {
 }
 
 impl BrokerPlan {
-    /// Whether it shares its name and its log with another process.
+    /// Whether it is a member of a broker group, and so shares its broker name with another process.
     pub(crate) fn is_member(&self) -> bool {
         self.process != self.name
     }
@@ -87,12 +87,12 @@ impl Plan {
         self.of_replica(id, HTTP_PORT)
     }
 
-    /// Where it serves its peers.
+    /// Where replica `id` serves its peers.
     pub(crate) fn peer(&self, id: u64) -> SocketAddr {
         self.of_replica(id, PEER_PORT)
     }
 
-    /// Where it serves RocketMQ's protocol.
+    /// Where replica `id` serves RocketMQ's protocol.
     pub(crate) fn remoting(&self, id: u64) -> SocketAddr {
         self.of_replica(id, REMOTING_PORT)
     }
@@ -212,7 +212,7 @@ impl Plan {
         })
     }
 
-    /// An offset with which every port is free, and stays so.
+    /// An offset with which every port is free, and below the ephemeral range.
     fn free_offset(&self) -> Option<u16> {
         (0..PORT_OFFSET_MAX).step_by(100).find(|&port_offset| {
             let plan = Plan { port_offset, ..self.clone() };
@@ -221,7 +221,7 @@ impl Plan {
     }
 }
 
-/// Linux gives outgoing connections ports from here on.
+/// The start of Linux's ephemeral port range, from which outgoing connections get their ports.
 fn first_port_handed_out() -> u16 {
     const DEFAULT: u16 = 32_768;
     let range = std::fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range");

@@ -1,5 +1,5 @@
 //! What `signpost dev --secure` makes: certificates for everybody, credentials in the name cluster, and a file with which
-//! commands show who is calling. All of it is made as `signpost certs` and `signpost access` make it.
+//! commands authenticate. All of it is made as `signpost certs` and `signpost access` make it.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -22,14 +22,14 @@ use crate::cli::cluster_access::dialer;
 use crate::failure::Failure;
 use crate::secrets::SECRETS_KEY_FILE;
 
-/// Under these names every process is reached.
+/// The host names in the certificate of every replica and broker.
 const HOSTS: [&str; 2] = ["127.0.0.1", "localhost"];
 /// The credential of whoever operates the cluster.
 const OPERATOR: &str = "operator";
 
 /// How long replicas that have just started may refuse changes of access control.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// Between two attempts.
+/// The pause between two attempts.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// The files of a cluster with access control.
@@ -40,12 +40,12 @@ pub(crate) struct SecurityFiles {
     /// The operator's signing key, as `mqadmin` takes it.
     pub(super) signing_key: PathBuf,
     authority: PathBuf,
-    /// The operator's certificate.
+    /// The directory with the operator's certificate.
     of_operator: PathBuf,
 }
 
 impl SecurityFiles {
-    /// Those in the data directory of a cluster.
+    /// The paths of the files in a cluster's data directory.
     pub(crate) fn in_dir(data_dir: &Path) -> Self {
         let (config, signing_key) = (data_dir.join("signpost.toml"), data_dir.join("tools.yml"));
         let authority = data_dir.join("certificates");
@@ -53,17 +53,17 @@ impl SecurityFiles {
         Self { config, signing_key, authority, of_operator }
     }
 
-    /// Whether an earlier start has made them. Then the name cluster refuses brokers without a certificate.
+    /// Whether an earlier start has made the files. Then the name cluster refuses brokers without a certificate.
     pub(crate) fn exist(&self) -> bool {
         self.authority.join(SECRETS_KEY_FILE).exists()
     }
 
-    /// The certificate of a replica, with the key for signing secrets.
+    /// The directory with a replica's certificate, and with the key that encrypts secrets.
     pub(super) fn of_replica(&self, id: u64) -> PathBuf {
         self.authority.join(format!("replica-{id}"))
     }
 
-    /// The certificate of a broker.
+    /// The directory with a broker's certificate.
     pub(super) fn of_broker(&self, name: &str) -> PathBuf {
         self.authority.join(format!("broker-{name}"))
     }
@@ -118,7 +118,7 @@ impl SecurityFiles {
     }
 }
 
-/// Repeats a call that is refused while replicas have not found each other yet. It must be one that may be made twice.
+/// Retries a call that fails while the replicas have not found each other yet. The call must be idempotent.
 pub(super) async fn patiently<T, F>(call: impl Fn() -> F) -> Result<(), Failure>
 where
     F: Future<Output = CallResult<T>>,
@@ -126,7 +126,7 @@ where
     Ok(retry(PATIENCE, PAUSE, call).await.map(drop)?)
 }
 
-/// The tables of all commands below this one that ask the name cluster, such as `route` and `backup.save`.
+/// The TOML table names of all subcommands that ask the name cluster, such as `route` and `backup.save`.
 fn tables_of(parent: &Command) -> Vec<String> {
     let of_command = |command: &Command| {
         let name = command.get_name();

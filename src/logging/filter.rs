@@ -1,13 +1,13 @@
 //! What to log, as people write it: `info`, `WARNING`, `info,signpost_namesrv=debug`.
 //!
-//! `tracing-subscriber` takes every word that is no level for the name of a module, of which it then
-//! logs everything, and of all others nothing. So a misspelt level would silence the program.
+//! `tracing-subscriber` treats every word that is not a level as a module name. It then logs everything from that
+//! module and nothing from the others. So a misspelt level would silence the program.
 
 use tracing_subscriber::EnvFilter;
 
 /// From the quietest to the loudest.
 const LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
-/// Other names that leave no doubt.
+/// Unambiguous aliases of the levels.
 const ALSO: [(&str, &str); 5] = [
     ("none", "off"),
     ("err", "error"),
@@ -15,14 +15,14 @@ const ALSO: [(&str, &str); 5] = [
     ("information", "info"),
     ("all", "trace"),
 ];
-/// Crates whose names are words without `_`. Others are told from a slip by theirs.
+/// Crates whose names have no `_`. For all other crates, the `_` shows that the name is not a misspelt level.
 const CRATES: [&str; 10] =
     ["signpost", "axum", "h2", "hyper", "mio", "openraft", "sled", "tokio", "tower", "want"];
-/// What openraft says at `info` is for those who work on it.
+/// openraft's `info` lines are meant for its own developers.
 const OPENRAFT: &str = "openraft";
 
 /// Reads a filter.
-/// An error names the part that is wrong, and what is nearest.
+/// An error names the part that is wrong, and the nearest level.
 pub(super) fn read(text: &str) -> Result<EnvFilter, String> {
     let directives = directives(text)?.join(",");
     EnvFilter::try_new(&directives).map_err(|error| format!("log filter {text:?}: {error}"))
@@ -59,7 +59,7 @@ fn directives(text: &str) -> Result<Vec<String>, String> {
     if matches!(overall, Some("warn" | "info")) && !names_openraft {
         directives.push(format!("{OPENRAFT}=error"));
     }
-    // Who asks for one module's lines does not want to miss the errors of all others.
+    // A user who asks for one module's lines still wants the errors of all other modules.
     directives.insert(0, overall.unwrap_or("error").to_owned());
     Ok(directives)
 }
@@ -80,7 +80,7 @@ fn no_level(word: &str) -> String {
     format!("there is no log level {word:?}; the nearest is {nearest} (levels are {levels})")
 }
 
-/// Without what was pasted along: quotes, a full stop.
+/// Strips characters that may have been pasted with the word: quotes, a full stop.
 fn bare(word: &str) -> &str {
     word.trim_matches(|letter: char| letter.is_whitespace() || "\"'`.“”‘’".contains(letter))
 }

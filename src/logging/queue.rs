@@ -1,7 +1,7 @@
 //! Lines on their way to a log that may be slow, full or gone.
 //!
-//! A thread that logs puts a line into a queue and goes on; another one writes. So a pipe that nobody reads holds
-//! up that thread alone, and a disk without room fails nobody. Lines that cannot be kept or written
+//! A thread that logs puts a line into a queue and goes on; another one writes. So a pipe that nobody reads blocks
+//! only the writer, and a full disk causes no error in the caller. Lines that cannot be kept or written
 //! are counted, and the log says so as soon as it can be written again.
 
 use std::collections::VecDeque;
@@ -12,12 +12,12 @@ use std::{mem, thread};
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
-/// Bytes of lines that wait at most. Beyond it lines are lost until half of it is free again, so that
-/// a reader who is always too slow gets stretches of the log and not every other line.
+/// The most bytes that may be queued. Beyond that, lines are dropped until half of the queue is free again, so that
+/// a reader that is always too slow gets continuous stretches of the log and not every other line.
 const WAITING_BYTES_MAX: usize = 4 << 20;
 /// How often a log that could not be written is tried again while there is nothing new to say.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// Before the next try at a file that does not block and has no room just now.
+/// The pause before a write is retried after `WouldBlock`.
 const ROOM_INTERVAL: Duration = Duration::from_millis(10);
 
 /// How the log says that this many lines were lost, and why.
@@ -36,7 +36,7 @@ struct State {
     waiting_bytes: usize,
     /// Lines that found no room since the last one that did.
     overflowed: u64,
-    /// Lines that were ever put in, and those of them that the thread is done with.
+    /// How many lines were ever queued, and how many of them the writer has written or dropped.
     put: u64,
     done: u64,
 }
@@ -44,7 +44,7 @@ struct State {
 #[derive(Debug)]
 struct Line {
     text: Vec<u8>,
-    /// How many lines are lost with it: the notice of a loss stands for all of them.
+    /// How many lines count as lost if this one cannot be written: 1, or for a loss notice all the lines that it reports.
     counts: u64,
 }
 
@@ -57,7 +57,7 @@ impl LogQueue {
         Ok(queue)
     }
 
-    /// Puts a line in that says why something has ended: there is as much room again for those.
+    /// Queues a line that says why something has ended. Such lines may fill the queue to twice its normal limit.
     pub(super) fn put_urgent(&self, line: Vec<u8>) {
         self.put_within(self.state.lock(), line, 2 * WAITING_BYTES_MAX);
     }
@@ -69,7 +69,7 @@ impl LogQueue {
         let put = state.put;
         self.changed.notify_all();
         let waiting = |state: &mut State| state.done < put;
-        // Whether it was in time makes no difference: there is nothing else to be done.
+        // A timeout is ignored: there is nothing else to be done.
         self.changed.wait_while_for(&mut state, waiting, patience);
     }
 
@@ -84,7 +84,7 @@ impl LogQueue {
         self.changed.notify_all();
     }
 
-    /// Says in its place in the log that lines are missing there.
+    /// Queues a notice of the dropped lines, at the place in the log where they are missing.
     fn tell_overflow(&self, state: &mut State) {
         let count = mem::take(&mut state.overflowed);
         if count > 0 {
@@ -118,7 +118,7 @@ impl LogQueue {
         }
     }
 
-    /// Waits for the next line. While there is a loss to tell, it gives up after a while.
+    /// Waits for the next line. While a loss is still to be reported, it returns `None` after `RETRY_INTERVAL`.
     fn next(&self, loss_to_tell: bool) -> Option<Line> {
         let is_empty = |state: &mut State| state.lines.is_empty() && state.overflowed == 0;
         let patience = if loss_to_tell { RETRY_INTERVAL } else { Duration::MAX };
@@ -154,8 +154,8 @@ impl Write for &LogQueue {
     }
 }
 
-/// Writes a line whole, or says why not. `cut`: the log ends within a line, which this one must not
-/// continue.
+/// Writes a whole line. `cut` is true while the log ends in a partial line; then this line starts with a
+/// line break.
 fn write_line(log: &mut impl Write, mut line: Vec<u8>, cut: &mut bool) -> io::Result<()> {
     if *cut {
         line.insert(0, b'\n');

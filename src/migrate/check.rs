@@ -1,6 +1,6 @@
 //! `signpost migrate check`: asks all name servers, and asks again for what differs.
 //!
-//! The replicas are asked over RocketMQ's protocol, too, because that is what clients will be answered by.
+//! The replicas are asked over RocketMQ's protocol, too, because that is the protocol that the clients will use.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -25,13 +25,13 @@ use crate::output::{self, Format};
 /// Routes that are being asked for at once, at each server. Stock name servers have clients to serve meanwhile.
 const ROUTES_AT_ONCE: usize = 32;
 
-/// A change reaches one name server before the other. So only what differs at each of these looks is a difference.
+/// The number of comparisons. A change reaches one name server before another, so only what differs each time counts.
 const LOOKS: usize = 3;
 
-/// The time between two looks.
+/// The pause between two comparisons.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// All that one server tells beside its routes.
+/// Everything that is read from one server, except its routes.
 #[derive(Default)]
 struct Tables {
     settings: String,
@@ -117,7 +117,7 @@ pub(super) async fn replicas_beside(
     Ok(replicas)
 }
 
-/// How the servers stand, and what differs at every look.
+/// The state of each server, and the differences that were found in every comparison.
 async fn survey(
     servers: &[NameServer],
     source: Side,

@@ -20,7 +20,7 @@ pub(super) enum Side {
     Signpost,
 }
 
-/// What is compared, in the order in which it is best put right.
+/// What is compared, in the order in which differences should be fixed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, derive_more::Display)]
 #[serde(rename_all = "camelCase")]
 #[display(rename_all = "lowercase")]
@@ -39,7 +39,7 @@ pub(super) enum Kind {
 pub(super) enum Finding {
     /// The source has it, and a server of the destination does not.
     Missing,
-    /// The two sides have other values.
+    /// The two sides have different values.
     Different,
     /// The destination has it as the source does, but some servers of the source lack it.
     #[display("incomplete: not on all servers that clients leave (harmless)")]
@@ -50,7 +50,7 @@ pub(super) enum Finding {
 }
 
 impl Finding {
-    /// Whether clients must wait until it is put right.
+    /// Whether clients must not move until the difference is fixed.
     pub(super) fn blocks(self) -> bool {
         matches!(self, Self::Missing | Self::Different)
     }

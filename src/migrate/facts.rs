@@ -17,7 +17,7 @@ pub(super) const SWITCHES: [(&str, Option<&str>); 4] = [
     ("clusterTest", None),
 ];
 
-/// Whether a switch is on in the lines that a name server tells its settings with.
+/// Whether a switch is on in a name server's settings, which are lines `name=value`.
 pub(super) fn is_on(settings: &str, name: &str) -> bool {
     settings.lines().any(|line| line.split_once('=') == Some((name, "true")))
 }
@@ -28,7 +28,7 @@ pub(super) fn of_settings(settings: &str) -> Facts {
     on.map(|(name, _)| (((*name).to_owned(), String::new()), "true".to_owned())).collect()
 }
 
-/// Each master and each slave. A stock name server may list a broker without any address, which is none.
+/// A fact for each master and each slave. A stock name server may list a broker without an address; that gives no fact.
 pub(super) fn of_brokers(info: &ClusterInfo) -> Facts {
     let mut facts = Facts::new();
     for (name, group) in info.broker_addr_table.iter() {

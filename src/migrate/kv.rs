@@ -77,12 +77,12 @@ impl<'a> CopyPlan<'a> {
     }
 }
 
-/// What a copy does, or would do. It is told only after all its writes have succeeded.
+/// What a copy does, or would do. It is printed only after all its writes have succeeded.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Outcome<'a> {
     dry_run: bool,
-    /// Keys have other values, and nobody has said what to do with them.
+    /// Some keys have different values, and the options do not say whether to overwrite or keep them.
     refused: bool,
     written: usize,
     /// How many values are copied from each namespace.

@@ -14,7 +14,7 @@ use crate::backup::FileKind;
 use crate::failure::{Failure, about};
 use crate::text;
 
-/// No such file is larger. A stock name server writes all of it at each change.
+/// The largest `kvConfig.json` that is read. A stock name server rewrites the whole file at each change.
 const FILE_BYTES_MAX: u64 = 64 * 1024 * 1024;
 
 /// Values by namespace and key.
@@ -64,7 +64,7 @@ fn parse(text: &str) -> Result<KvConfig, String> {
         true => CUT_SHORT.to_owned(),
         false => format!("{}; {EXPECTED}", excerpt(&error.to_string())),
     })?;
-    // A stock name server answers for a null that there is no such key.
+    // A stock name server treats a null value as a missing key.
     let namespace = |(name, values): (String, Option<BTreeMap<String, Option<String>>>)| {
         let values = values.into_iter().flatten();
         (name, values.filter_map(|(key, value)| Some((key, value?))).collect())

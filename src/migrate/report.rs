@@ -14,7 +14,7 @@ use crate::output::{Table, cell};
 /// The most namespaces that the text names.
 const NAMESPACES_SHOWN: usize = 10;
 
-/// How one name server stands.
+/// What the check found out about one name server.
 #[derive(Debug, Clone, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct ServerState {
@@ -35,11 +35,11 @@ pub(super) struct ServerState {
 struct KindCounts {
     blocking: usize,
     harmless: usize,
-    /// Those of both on which the stock name servers disagree among themselves.
+    /// The differences, blocking or harmless, on which the stock name servers disagree among themselves.
     among_stock: usize,
 }
 
-/// All that a check tells.
+/// The result of a check.
 #[derive(Debug, Default, Serialize)]
 pub(super) struct Report {
     /// Whether clients may be moved.

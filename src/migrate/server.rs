@@ -83,7 +83,7 @@ impl NameServer {
         call.await.map_err(|why| self.problem.get_or_init(|| why)).ok()
     }
 
-    /// Where its address leads, if a connection can be made.
+    /// The socket address that a connection to this server reaches, if one can be made.
     pub(super) async fn peer(&self) -> Option<SocketAddr> {
         let connection = self.client.connection(&self.address, Instant::now() + self.timeout).await;
         connection.ok().map(|connection| connection.peer())
@@ -152,7 +152,7 @@ impl NameServer {
     }
 }
 
-/// The body of an answer that must be a success. `what` was asked for.
+/// Reads the body of an answer that must be a success. `what` names the request in an error.
 fn body<T>(
     answer: &RemotingCommand,
     what: &str,

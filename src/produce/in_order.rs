@@ -1,9 +1,9 @@
 //! Messages of one order key: all to one queue, in their order.
 //!
-//! Brokers serve the requests of one connection beside each other. So a request goes out when the one
-//! before has been answered, however the messages are to be sent otherwise; and so that this is not slow,
-//! messages that are there already go together. After a message that is not surely stored nothing more is
-//! sent, or it would overtake.
+//! Brokers handle the requests of one connection concurrently. So a request is sent only after the previous one
+//! has been answered, even with `--async` or `--oneway`. To keep this fast, messages that are already available
+//! are batched. After a message that is not known to be stored, nothing more is sent, because later messages
+//! could overtake it.
 
 use std::time::Duration;
 
@@ -12,14 +12,14 @@ use signpost_producer::{
 };
 use tokio::time::{Instant, sleep};
 
-/// Messages of one request at most; brokers take 4096.
+/// The most messages in one request. Brokers accept 4096.
 pub(super) const TOGETHER_MAX: u64 = 1000;
-/// And their bytes.
+/// The most bytes of messages in one request.
 const TOGETHER_BYTES_MAX: usize = 256 << 10;
-/// Before a queue that takes nothing at the moment is tried again.
+/// The pause before a send is retried after a transient failure.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Sends one request, and again while it surely has not been stored and time is left. Without a `queue`, the order key
+/// Sends one request, and retries it after transient failures until the send timeout. Without a `queue`, the order key
 /// chooses one.
 pub(super) async fn send(
     producer: &Producer,

@@ -1,4 +1,4 @@
-//! `signpost produce`: sends messages, shows how far it is, and counts honestly.
+//! `signpost produce`: sends messages, shows its progress, and counts the sends by outcome.
 //!
 //! | module | holds |
 //! | --- | --- |
@@ -170,7 +170,7 @@ impl ProduceArgs {
 
     fn message(&self, body: impl Into<Bytes>) -> Message {
         Message {
-            // Consumers cut off the blanks of the tags that they ask for.
+            // Consumers trim the tags that they subscribe to, so a tag with outer spaces would never match.
             tag: self.tag.as_deref().map(|tag| tag.trim().to_owned()),
             keys: self.key.clone(),
             order_key: self.order_key.clone(),
@@ -200,7 +200,7 @@ struct Job {
     begun: Instant,
     /// The messages, and how many have been taken.
     source: tokio::sync::Mutex<(MessageSource, u64)>,
-    /// A worker that panicked while counting has already failed the command.
+    /// The lock needs no poisoning: a worker that panics while counting fails the command anyway.
     tally: Mutex<Tally>,
     /// Async sends under way, until they are counted.
     pending: TaskTracker,
@@ -258,7 +258,7 @@ pub(crate) async fn run(options: ProduceArgs, format: Format) -> Result<u8, Fail
 }
 
 impl Job {
-    /// The next messages, when it is their turn. `None` means that it is over.
+    /// The next messages, once `--rate` allows them. `None` means that there are no more, or that the command was stopped.
     async fn next(&self) -> io::Result<Option<Vec<Message>>> {
         let next = async {
             let (messages, before) = self.take().await?;
@@ -283,7 +283,7 @@ impl Job {
         Ok((messages, before))
     }
 
-    /// How many messages may go now, after this many.
+    /// How many messages `--rate` allows now, after `taken` messages.
     fn due(&self, taken: u64) -> u64 {
         let Some(spacing) = self.spacing else { return TOGETHER_MAX };
         let due = self.begun.elapsed().as_nanos() / spacing.as_nanos().max(1) + 1;
@@ -354,13 +354,13 @@ async fn work_in_order(job: Arc<Job>, config: ProducerConfig) -> io::Result<()> 
     Ok(())
 }
 
-/// A bar on stderr, if a person looks at it.
+/// A progress bar on stderr.
 fn progress(count: Option<u64>) -> Result<ProgressBar, Failure> {
     let style = match count {
         Some(_) => "{bar:30} {pos}/{len} messages, {per_sec}, {eta} to go",
         None => "{spinner} {pos} messages, {per_sec}",
     };
     let style = ProgressStyle::with_template(style).map_err(Failure::failed)?;
-    // Hidden by itself where stderr is no terminal.
+    // indicatif hides the bar if stderr is not a terminal.
     Ok(ProgressBar::with_draw_target(count, ProgressDrawTarget::stderr()).with_style(style))
 }

@@ -17,11 +17,11 @@ use crate::text::Encoding;
 
 /// What fills bodies that were not given.
 const FILLER: &[u8] = b"signpost";
-/// What is read of a file at a time. Messages that may go together are found in it.
+/// How many bytes of a file are read at a time. Ordered messages are batched from what has been read.
 const READ_BYTES: usize = 256 << 10;
 
 pub(super) enum MessageSource {
-    /// This one, this many times more.
+    /// The same message, `left` more times.
     Same { message: Message, left: u64 },
     /// One message for each line that is not empty.
     Lines(Lines),
@@ -63,7 +63,7 @@ impl MessageSource {
         self.take(most, false).await
     }
 
-    /// The next message, and those after it that need not be waited for; `most` in all.
+    /// The next message, and the following ones that are available without waiting; at most `most` in all.
     pub(super) async fn next_ready(&mut self, most: u64) -> io::Result<Vec<Message>> {
         self.take(most, true).await
     }
@@ -80,11 +80,11 @@ impl MessageSource {
     }
 }
 
-/// The lines of a file, without what ends them. What is marked as UTF-16 becomes UTF-8; everything
-/// else is taken as it is, whatever it means, but for a byte-order mark.
+/// The lines of a file, without their line endings. A file with a UTF-16 byte-order mark is converted to UTF-8. All
+/// other bytes are passed on unchanged, except for a UTF-8 byte-order mark.
 pub(super) struct Lines {
     reader: Box<dyn AsyncBufRead + Send + Unpin>,
-    /// Each message is like this one, but for its body.
+    /// The template of each message; only the body differs.
     like: Message,
     /// `None` means that nothing has been read yet.
     encoding: Option<Encoding>,
@@ -116,7 +116,7 @@ impl Lines {
                 }
                 Ok(None) => break,
                 Err(error) => {
-                    // What is left may begin within a line, which others would take for a message.
+                    // The rest of the input is dropped: it may begin within a line, which would be sent as a message.
                     self.reader = Box::new(tokio::io::empty());
                     self.broken = Some(error);
                 }
@@ -126,7 +126,7 @@ impl Lines {
         self.broken.take_if(|_| messages.is_empty()).map_or(Ok(messages), Err)
     }
 
-    /// Whether the next line is here already: whoever types lines is not kept waiting for more.
+    /// Whether a whole line is already buffered. Lines that a user has typed must not wait for further ones.
     fn is_ready(&mut self) -> bool {
         let Some(read) = self.reader.fill_buf().now_or_never() else { return false };
         read.map_err(|error| self.broken = Some(error)).is_ok_and(|bytes| bytes.contains(&b'\n'))
@@ -156,8 +156,8 @@ impl Lines {
         Ok(Some(line))
     }
 
-    /// Looks for a byte-order mark, and at no more bytes than one has: whoever types a line waits for
-    /// its message.
+    /// Detects a byte-order mark. It waits for no more bytes than a mark has, so that a short typed line is sent
+    /// at once.
     async fn begin(&mut self) -> io::Result<Encoding> {
         let longest = match self.reader.fill_buf().await?.first() {
             Some(0xEF) => 3,
@@ -176,7 +176,7 @@ impl Lines {
     async fn utf16(&mut self, encoding: Encoding) -> io::Result<Vec<u8>> {
         let damaged = || io::Error::other("it begins as UTF-16, but a later character is invalid");
         let mut units = Vec::new();
-        // Each unit becomes a byte at least.
+        // Each unit becomes at least one byte of UTF-8, so the limit in bytes also bounds the units.
         while units.len() <= BODY_BYTES_MAX + 2 && units.last() != Some(&u16::from(b'\n')) {
             if self.reader.fill_buf().await?.is_empty() {
                 break;
@@ -230,7 +230,7 @@ mod tests {
             let bodies: Vec<_> = messages.into_iter().map(|message| message.body).collect();
             assert_eq!(bodies, ["größer", "𝄞"], "{:?}", &bytes[..4]);
         }
-        // What is no text at all goes as it is.
+        // Bytes that are not text are sent unchanged.
         for bytes in [&b"\xEF\x01\x02\x03"[..], b"\xFF", b"\xFF\x01\x02", b"a\0b"] {
             assert_eq!(lines(bytes).next(9).await.expect("a line")[0].body, bytes);
         }

@@ -11,7 +11,7 @@ use signpost_producer::{SendError, SendStatus, Sent};
 use crate::failure::{FAILED, OK, UNKNOWN};
 use crate::units::readable_duration;
 
-/// Different error messages that are kept.
+/// How many different error messages are kept.
 const ERRORS_MAX: usize = 5;
 
 /// What became of the sends. It is printed at the end.
@@ -29,16 +29,16 @@ pub(super) struct Tally {
     retried: u64,
     /// Acknowledged, but not synced or not on the slave in time.
     less_safe: u64,
-    /// false: sent means handed over to a connection, no more.
+    /// `false` for one-way sends: then `sent` only counts messages that were handed to a connection.
     acknowledged: bool,
-    /// true: what came after a failure was not sent, to keep the order.
+    /// Whether the messages after a failure were left unsent, to keep the order.
     pub(super) broke_off: bool,
     elapsed_ms: f64,
     sent_per_second: f64,
     latency_ms: LatencyMs,
     /// How often each error message came.
     errors: BTreeMap<String, u64>,
-    /// Of the acknowledged, in microseconds and to within 1 %. `None` means that there are none.
+    /// The latencies of acknowledged sends, in microseconds and to within 1 %. `None` means that there are none.
     #[serde(skip)]
     latencies: Option<Histogram<u64>>,
 }
@@ -106,7 +106,7 @@ impl Tally {
         self.latency_ms = LatencyMs { p50, p99, max };
     }
 
-    /// An unknown outcome weighs most: the others may simply be sent again.
+    /// An unknown outcome takes precedence, because failed and untried messages can simply be sent again.
     pub(super) fn exit_code(&self) -> u8 {
         match (self.unknown, self.failed + self.not_tried) {
             (0, 0) => OK,

@@ -70,7 +70,7 @@ pub(crate) async fn run(options: &BrokerArgs) -> Result<u8, Failure> {
     let mut background = JoinSet::new();
     if let Some(keys) = keys {
         background.spawn(keys.clone().keep_fresh());
-        // The log says it. A broker has no alarms.
+        // A broker has no alarms, so a certificate problem is only logged.
         background.spawn(certificates::watch(keys, false, "this broker".to_owned(), drop));
     }
     background.spawn(options.access.clone().keep_token_fresh(names.clone()));
@@ -99,7 +99,7 @@ pub(crate) async fn run(options: &BrokerArgs) -> Result<u8, Failure> {
         }
         error => Failure::failed(error),
     })?;
-    // It serves clients that know it even while the name cluster is down, so its start does not wait for that.
+    // The broker serves clients that know it even while the name cluster is down, so it is ready before it has registered.
     let serving = format!("serving on {}", broker.addr());
     background.spawn(async move { tell_systemd(&serving, true).await });
     let exit = tokio::select! {
@@ -116,7 +116,7 @@ pub(crate) async fn run(options: &BrokerArgs) -> Result<u8, Failure> {
             Ok(OK)
         }
         Exit::Superseded => Err(Failure::cannot_go_on(exit)),
-        // A restart finds out what is stored, and says so if it is damaged.
+        // The broker may be restarted: its start checks the store, and reports any damage.
         Exit::Failed(_) => Err(Failure::failed(exit)),
     }
 }
@@ -138,7 +138,7 @@ pub(crate) async fn prepare(options: &BrokerArgs) -> Result<Prepared, Failure> {
         None if is_every_address(host_of(listen)) => {
             let is_ipv4 = ip_of(host_of(listen)).is_some_and(|ip| ip.is_ipv4());
             let own = own_host(&namesrv, is_ipv4).await.ok_or_else(|| {
-                // After a boot, names may be resolved a little later.
+                // This is not a usage error: just after a boot, names may not resolve yet.
                 Failure::failed(
                     "advertise: this machine's address cannot be found, because no replica's host resolves to an \
                      address of the IP version of `listen`. Set `advertise` to HOST:PORT, or for IPv6 listen on [::]",

@@ -7,14 +7,15 @@ use signpost_tls::TlsKeys;
 
 use crate::units::utc_time;
 
-/// How long before the end this is said.
+/// How long before a certificate expires the warning is given.
 const NOTICE: Duration = Duration::from_secs(30 * 24 * 3600);
 
-/// How often the end is looked at. New files are read about as often.
+/// How often the certificates are checked. Changed files are reloaded about as often.
 const LOOK_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Reports a certificate of `owner` that ends soon, is not valid yet or cannot be read again, in the log and to `tell`, for as long as the
-/// future is polled. When the problem is gone, `tell` gets `None`. With `is_for_peers`, other replicas must accept it too.
+/// Reports a certificate of `owner` that expires soon, is not valid yet or cannot be reloaded, in the log and to `tell`,
+/// for as long as the future is polled. When the problem is gone, `tell` gets `None`. With `is_for_peers`, other replicas
+/// must accept the certificate too.
 pub(super) async fn watch(
     keys: TlsKeys,
     is_for_peers: bool,
@@ -52,7 +53,7 @@ pub(super) fn refused_by_peers(owner: &str, keys: &TlsKeys) -> Option<String> {
     Some(format!("replicas refuse the certificate of {owner}, because {why}: {advice}"))
 }
 
-/// What is wrong with certificates of which the first one ends at this time.
+/// A warning if a certificate expires within `NOTICE`, or has expired. `ends` is the earliest expiry.
 fn problem(owner: &str, ends: Option<SystemTime>, now: SystemTime) -> Option<String> {
     let ends = ends.filter(|ends| *ends <= now + NOTICE)?;
     let day = DateTime::<Utc>::from(ends).date_naive();
@@ -63,7 +64,7 @@ fn problem(owner: &str, ends: Option<SystemTime>, now: SystemTime) -> Option<Str
     ))
 }
 
-/// What is wrong with certificates of which the last one begins at this time.
+/// A warning if a certificate is not valid yet. `begins` is the latest start of validity.
 fn too_early(owner: &str, begins: Option<SystemTime>, now: SystemTime) -> Option<String> {
     let begins = begins.filter(|begins| *begins > now)?;
     let begins = utc_time(DateTime::<Utc>::from(begins).timestamp_millis());

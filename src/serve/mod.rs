@@ -9,9 +9,9 @@
 //! | --- | --- |
 //! | [`replica_config`] | from options to the configuration of a replica |
 //! | [`readiness`] | says in the log, and to systemd, when a start is over |
-//! | [`certificates`] | says in good time that certificates end |
+//! | [`certificates`] | warns before certificates expire |
 //! | [`data_dir_watch`] | notices that files of a running replica were removed |
-//! | [`open_files`] | sees to it that they may open enough files |
+//! | [`open_files`] | raises the limit on open files, and divides it among the listeners |
 
 pub(crate) mod broker;
 mod certificates;
@@ -37,8 +37,8 @@ pub(crate) struct ServiceProcess {
     exit_on_stdin_close: bool,
 }
 
-/// Waits until one of the tasks beside a service panics. The process must then end, or it would run on until its
-/// certificate ends, for example.
+/// Waits until one of a service's background tasks panics. The process must then end, or it would run on without that
+/// task, for example without reloading its certificate.
 async fn panicked(tasks: &mut JoinSet<()>) {
     while let Some(ended) = tasks.join_next().await {
         if ended.is_err() {

@@ -1,5 +1,5 @@
-//! One replica of the name service: disk → log → name service → HTTP and RocketMQ's protocol, and
-//! back down again.
+//! One replica of the name service. It starts in the order disk → log → name service → HTTP and RocketMQ's protocol,
+//! and stops in reverse order.
 
 use std::ops::Range;
 use std::path::PathBuf;
@@ -32,8 +32,8 @@ use crate::{pid_file, stop};
 /// The log and its snapshots, in the data directory.
 pub(crate) const RAFT_DIR: &str = "raft";
 
-/// How long a replica that cannot go on waits for the requests that it has: there is little that it
-/// could still answer, and until it has stopped nobody can start it again.
+/// How long a failed replica waits for its requests in flight. It is short: the replica can answer few of them,
+/// and it cannot be started again until it has stopped.
 const FAILED_DRAIN: Duration = Duration::from_millis(200);
 
 /// A replica serves on these ports by default.
@@ -152,7 +152,7 @@ pub(crate) async fn run(options: &NamesrvArgs) -> Result<u8, Failure> {
     let in_dir = |error| Failure::failed(format!("data directory {dir}: {error}"));
     std::fs::create_dir_all(&options.data_dir).map_err(in_dir)?;
     let token = http::admin_token(&options.data_dir).map_err(in_dir)?;
-    // All ports before the disk: a second start with the same options ends here, in clear words.
+    // All ports are bound before the disk is opened, so a second start with the same options fails here with a clear error.
     let peers = bind("peer-addr", &options.peer_addr).await?;
     let clients = bind("http-addr", &options.http_addr).await?;
     let remoting = remoting_address(&options.remoting_addr).await?;

@@ -1,5 +1,5 @@
-//! The limit on open files: raised as far as the system allows, and shared out, so that peers, the disk and
-//! health checks find some left when clients have taken all of theirs.
+//! Raises the limit on open files if the system allows it, and divides it among the listeners. Some files stay reserved
+//! for peers, the disk and health checks, even when clients use their whole share.
 
 use std::time::Duration;
 
@@ -7,18 +7,18 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use signpost_namesrv::open_files::OpenFiles;
 use tokio::task::JoinSet;
 
-/// Kept for everything but the connections of clients; of a limit below a thousand, half of it.
+/// Files reserved for everything but client connections. Of a limit below 1,024, half is reserved.
 const KEPT: u64 = 512;
 
-/// Between two looks at how many are open.
+/// How often the open files are counted.
 const LOOK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Percent of the limit at which the log warns, and below which it may warn again.
 const FEW_LEFT: u64 = 80;
 const ENOUGH_LEFT: u64 = 70;
 
-/// Provides for this many connections at each of these options' listeners, and returns how many each may really
-/// have. A task in `background` warns in good time when most files are open.
+/// Raises the limit for the connections that each option asks for, and returns how many each listener may really
+/// have. A task in `background` warns when most of the allowed files are open.
 pub(crate) fn provide_for<const N: usize>(
     connections: [(&str, usize); N],
     background: &mut JoinSet<()>,
@@ -42,7 +42,7 @@ pub(crate) fn provide_for<const N: usize>(
     shares
 }
 
-/// The limit that is in force then: it may be lower.
+/// Raises the soft limit towards `wanted`. Returns the resulting limit, which may be lower than `wanted`.
 fn raise_to(wanted: u64) -> u64 {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     let current = current.unwrap_or(u64::MAX);

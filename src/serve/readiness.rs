@@ -11,14 +11,14 @@ use tokio::task::spawn_blocking;
 
 use crate::probe::from_this_machine;
 
-/// How often a starting replica looks whether it is ready.
+/// How often a starting replica checks whether it is ready.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Says once that `/readyz` says yes, asked from outside as a load balancer would. Health checks are answered in plain
-/// text and without a credential, whatever else the port asks for.
+/// Polls `/readyz` as a load balancer would, and then reports once that the replica is ready. Health checks are answered
+/// in plain text and without a credential, whatever else the port asks for.
 ///
-/// `is_reachable`: other machines can reach the ports of this replica. Then it also says if everybody there may do
-/// everything.
+/// `is_reachable` means that other machines can reach this replica's ports. Then it also warns if access control
+/// is off.
 pub(super) async fn tell_when_ready(
     service: Arc<NameService>,
     http_addr: SocketAddr,
@@ -28,7 +28,7 @@ pub(super) async fn tell_when_ready(
     let Ok(client) = Client::new([own], ClientOptions::default()) else { return };
     let (mut told, mut is_started) = (String::new(), false);
     loop {
-        // This is looked up first, so that the reasons say what the replica waits for.
+        // This is checked before `/readyz` is asked, so that the reasons already say what the replica waits for.
         let ends_start = !is_started && waits_for_operator(&service);
         let reasons = match client.ready(false).await {
             Ok(probe) if probe.value.ok => break,

@@ -37,7 +37,7 @@ pub(crate) struct SecurityOptions {
     peer_tls: Option<PortProtocol>,
 }
 
-/// The same, with the files read.
+/// [`SecurityOptions`] after the files have been read.
 #[derive(Debug, Clone)]
 pub(crate) struct ReplicaSecurity {
     /// Certificate, key and trusted authority. `None` means that none are given.
@@ -45,7 +45,7 @@ pub(crate) struct ReplicaSecurity {
     pub(crate) remoting: PortSecurity,
     pub(crate) http: PortSecurity,
     pub(crate) peers: PortSecurity,
-    /// The name service reads it. `None` means that this replica cannot check signatures.
+    /// The name service reads this file itself. `None` means that this replica cannot check signatures.
     pub(crate) secrets_key_file: Option<PathBuf>,
 }
 
@@ -92,7 +92,7 @@ pub(crate) fn check(options: &NamesrvArgs) -> Result<(), String> {
     let security = options.security.load()?;
     let advertise = raft_config(options)?.remoting_advertise;
     let config = node_config(options, &security, &advertise);
-    // This reads the key for signing secrets, too.
+    // This also reads the file with the secrets key.
     Assembly::new(config).map(drop).map_err(|error| error.to_string())
 }
 
@@ -101,7 +101,7 @@ pub(super) fn raft_config(options: &NamesrvArgs) -> Result<RaftConfig, String> {
     let peers = peers_by_id(&options.peers)?;
     let own = peers.get(&options.node_id).unwrap_or(&options.http_addr);
     let http_advertise = advertised(options.http_advertise.as_deref(), own, &options.http_addr);
-    // One that neither joins nor is listed is a member already, and the others know its host.
+    // A replica that neither joins nor is in `--peers` is a member already, and the others know its host.
     let is_known = !options.join && !peers.contains_key(&options.node_id);
     if is_every_address(host_of(&http_advertise)) && !is_known {
         return Err(format!(

@@ -15,8 +15,8 @@ const FLAG_ONLY: [&str; 4] = ["help", "version", "config", "consumer_group"];
 const PREFIX: &str = "SIGNPOST_";
 
 /// Every long option may be given as `SIGNPOST_<OPTION>` too. An empty variable counts as unset:
-/// that is what container tools make of a value that nobody has filled in. Those of `refused` options
-/// are left out, and these options may be missing.
+/// container tools produce one for a value that nobody has filled in. The variables of `refused` options
+/// are ignored, and these options are not required.
 pub(super) fn with_environment(command: Command, refused: &BTreeSet<String>) -> Command {
     let named = |arg: Arg| match arg.get_long() {
         Some(long) if refused.contains(long) => arg.required(false),
@@ -40,7 +40,7 @@ pub(super) fn variable_of(option: &str) -> String {
 pub(crate) fn doubtful_variables(
     variables: impl IntoIterator<Item = (OsString, OsString)>,
 ) -> Vec<String> {
-    /// Letters that one gets wrong.
+    /// The largest edit distance that counts as a typo.
     const SLIPS_MAX: usize = 2;
     fn collect(command: &Command, known: &mut BTreeSet<String>) {
         known.extend(command.get_opts().filter_map(|arg| arg.get_long().map(variable_of)));
@@ -60,7 +60,7 @@ pub(crate) fn doubtful_variables(
             ));
         }
         let distance = |other: &&String| strsim::damerau_levenshtein(other, name);
-        // A short name is not like another one only because both are short: Kubernetes sets SIGNPOST_PORT
+        // Short names get a lower limit, or any two of them would count as similar. Kubernetes sets SIGNPOST_PORT
         // for a service named signpost.
         let slips_max = SLIPS_MAX.min((name.len() - PREFIX.len()) / 3);
         let nearest = known.iter().min_by_key(distance);

@@ -16,10 +16,10 @@ use super::environment::is_flag_only;
 use crate::cli::Cli;
 use crate::text;
 
-/// No configuration file is larger.
+/// The largest configuration file that is read.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
 
-/// The option whose value may be given by its place, too.
+/// The option that may also be given as a positional argument.
 const TOPIC: &str = "topic";
 
 /// Commands that run for long, with a file of their own.
@@ -35,13 +35,13 @@ type Found = Result<Setting, String>;
 /// An option that the file sets.
 #[derive(Debug, Clone)]
 pub(super) struct Setting {
-    /// The subcommands that lead to it; none: it is an option of all commands.
+    /// The subcommands that the option belongs to. It is empty for a global option.
     pub(super) commands: Vec<String>,
-    /// clap's id of it.
+    /// clap's id of the option.
     id: String,
     /// Its long name.
     pub(super) option: String,
-    /// Where it stands, such as `namesrv.lease-ttl`.
+    /// Its full key in the file, such as `namesrv.lease-ttl`.
     pub(super) key: String,
     values: Vec<String>,
 }
@@ -56,7 +56,7 @@ fn load(path: &Path) -> Result<Table, String> {
     text.parse::<Table>().map_err(|error| in_file(path, &error.to_string()))
 }
 
-/// The services that a file speaks of: those that it has a table for, or else the one that has most
+/// The services that a file configures: those that it has a table for, or else the one that has most
 /// of its keys.
 pub(crate) fn services_in(path: &Path) -> Result<Vec<&'static str>, String> {
     let (tree, table) = (Cli::command(), load(path)?);
@@ -81,7 +81,7 @@ pub(super) fn read(path: &Path, run: &str, below: &[String]) -> Result<Vec<Found
     }
     let (tree, table) = (&Cli::command(), load(path)?);
     let mut reader = KeyReader { tree, run, found: Vec::new() };
-    // These run in a replica's environment, so a flat file is that replica's.
+    // These two commands run in a replica's environment, so a flat file holds that replica's options.
     let restores = run == "backup" && (below == ["restore"] || below == ["force-new-cluster"]);
     let run = tree.find_subcommand(if restores { "namesrv" } else { run });
     let is_of_command =
@@ -90,7 +90,7 @@ pub(super) fn read(path: &Path, run: &str, below: &[String]) -> Result<Vec<Found
     // What a command's table says wins over what stands above all tables.
     for (key, value) in flat.into_iter().chain(of_commands) {
         if let (Some(command), Value::Table(section)) = (tree.find_subcommand(key), value) {
-            // Before the options: `[namesrv]` is a table also for commands with `--namesrv`.
+            // Tables are matched before options: `[namesrv]` is a table even for commands that have `--namesrv`.
             reader.section(&[command], section, key);
         } else if let Some(arg) = option(tree, key) {
             reader.found.push(reader.setting(&[], arg, key, value));
@@ -201,7 +201,7 @@ impl Setting {
             true => arg,
             false => arg.required(false).default_values(self.values.clone()),
         });
-        // A topic may also be given by its place. clap would require it there, because a default does not count as given.
+        // A topic may also be a positional argument. clap would require that one: a default does not count as given.
         command.mut_args(|arg| match self.option == TOPIC && arg.is_positional() {
             true => arg.required_unless_present(Resettable::<Id>::Reset),
             false => arg,

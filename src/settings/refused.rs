@@ -11,17 +11,17 @@ use crate::cli::Cli;
 /// Why the options are not understood.
 #[derive(Debug)]
 pub(crate) struct Refused {
-    /// Prints itself and knows its exit code; help and version are among them.
+    /// clap's error, which can print itself and has an exit code. `--help` and `--version` are such errors too.
     pub(crate) error: clap::Error,
-    /// All that is wrong, each by itself.
+    /// One message for each problem.
     pub(crate) problems: Vec<String>,
     /// Options that must be given and are not, by their long names.
     pub(crate) missing: Vec<String>,
 }
 
 impl Attempt {
-    /// Notes a refused value and leaves it out next time, with what it hides. Returns where it stands;
-    /// `None` means that the error is another one.
+    /// Records a refused value, and leaves its option out of the next attempt, also in the sources of lower precedence.
+    /// Returns the value's source. `None` means that the error is not about a value that can be left out.
     pub(super) fn leave_out(&mut self, error: &clap::Error) -> Option<Source> {
         if !matches!(error.kind(), ErrorKind::InvalidValue | ErrorKind::ValueValidation) {
             return None;
@@ -47,8 +47,8 @@ impl Attempt {
         Some(source)
     }
 
-    /// Takes an option and its value from the command line. `is_bare`: it has none, and what follows is
-    /// another option. `false` means that it is not there.
+    /// Removes an option and its value from the command line. With `is_bare` it has no value, and what follows is
+    /// another option. Returns `false` if the option is not there.
     fn remove_arg(&mut self, option: &str, is_bare: bool) -> bool {
         let tree = Cli::command();
         let short = tree.get_opts().find(|arg| arg.get_long() == Some(option));
@@ -69,7 +69,7 @@ impl Attempt {
     }
 }
 
-/// Says where a subcommand is that has been looked for among the commands.
+/// Adds a tip to the error if a subcommand was given without its parent, as in `signpost promote`.
 pub(super) fn with_place(mut error: clap::Error) -> clap::Error {
     if let Some(ContextValue::String(name)) = error.get(ContextKind::InvalidSubcommand) {
         let tree = Cli::command();
@@ -96,7 +96,7 @@ impl From<Vec<String>> for Refused {
     }
 }
 
-/// clap's words without what it puts around them.
+/// clap's message without the `error:` prefix and the usage text.
 pub(super) fn sentence(error: &clap::Error) -> String {
     let said = error.to_string();
     let said = said.strip_prefix("error: ").unwrap_or(&said);

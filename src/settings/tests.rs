@@ -160,7 +160,7 @@ fn all_that_is_wrong_is_said_at_once() {
         ["node-id: ", "lease-ttl: ", "\"lease-tll\"", "scan-interval: ", "log: ", "--cluster-id"];
     let said = refused(text, "namesrv --data-dir d", &wrong);
     assert!(!said.contains("brake-share"), "{said}");
-    // What stands on the command line is told with the rest, and hides what the file says of it.
+    // A wrong value on the command line is reported with the rest, and hides the file's value for that option.
     let line = "namesrv --cluster-id c --data-dir d --lease-ttl 1 --node-id 1";
     let said = refused(text, line, &["invalid value '1' for '--lease-ttl", "log: "]);
     assert!(!said.contains("2 min."), "{said}");

@@ -24,18 +24,18 @@ struct ClusterReport {
     clusters: BTreeMap<String, Vec<u64>>,
     /// The alarms that the leader reports.
     alarms: Vec<Alarm>,
-    /// How many voters answer and how many there are, if those that answer are no quorum.
+    /// How many voters answer, and how many there are. It is set only if too few answer for a quorum.
     #[serde(skip)]
     minority: Option<(usize, usize)>,
 }
 
 #[derive(Debug, Serialize)]
 struct ReplicaReport {
-    /// Where it was asked.
+    /// The address at which the replica was asked.
     http: String,
     #[serde(flatten)]
     answer: ReplicaAnswer,
-    /// What it says is wrong, as `/readyz` has it.
+    /// The problems that its `/readyz` reports.
     reasons: Vec<String>,
 }
 
@@ -104,8 +104,8 @@ impl ClusterReport {
 }
 
 fn judge(mut replicas: Vec<ReplicaReport>) -> ClusterReport {
-    // One replica may be known under two addresses: its number in its cluster counts. Two that belong to none
-    // yet may have been given one number by mistake.
+    // One replica may be known under two addresses, so duplicates by cluster and node id are dropped. Waiting replicas
+    // all stay: they have no cluster yet, and two may have been given the same id by mistake.
     let mut seen = BTreeSet::new();
     replicas.retain(|replica| {
         let Some(status) = replica.status() else { return true };

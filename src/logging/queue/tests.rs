@@ -8,11 +8,11 @@ use super::*;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Behaviour {
     Takes,
-    /// Holds up whoever writes.
+    /// Blocks the writer.
     Blocks,
     /// Takes this many bytes more, then has no room.
     Full(usize),
-    /// Is no file that blocks, and has no room just now.
+    /// Returns `WouldBlock`, like a non-blocking file that is full.
     NotNow,
 }
 
@@ -95,7 +95,7 @@ async fn who_logs_never_waits_for_a_reader_and_what_is_lost_is_counted_in_its_pl
     assert!(arrived * (long.len() + 1) <= WAITING_BYTES_MAX + long.len() + 1, "{arrived} waited");
     let notice = format!("{} lost: they were not read in time", all - arrived);
     assert_eq!(text.lines().nth(arrived), Some(&*notice), "after what came before them");
-    // It is as good as new.
+    // The queue works normally again.
     say(&queue, "and on\n");
     log.until_it_ends_with("the last words\nand on\n").await;
 }
@@ -104,7 +104,7 @@ async fn who_logs_never_waits_for_a_reader_and_what_is_lost_is_counted_in_its_pl
 async fn urgent_lines_are_bounded_too() {
     let (log, queue) = start(Behaviour::Blocks);
     let line = format!("{}\n", "x".repeat(1023));
-    // Each request that ends in a panic brings one.
+    // Each request that ends in a panic adds one urgent line.
     for _ in 0..3 * WAITING_BYTES_MAX / line.len() {
         queue.put_urgent(line.clone().into_bytes());
     }
@@ -125,7 +125,7 @@ async fn a_full_disk_fails_nobody_and_is_told_when_there_is_room_again() {
     queue.flush(PATIENCE);
     assert_eq!(log.text(), "one\ntwo");
     log.set(Behaviour::Takes);
-    // By itself, for it may be long until there is something to log again.
+    // The notice must come without a new log line, because the next line may be far off.
     let told = format!("one\ntwo\n2 lost: {}\n", io::Error::from(io::ErrorKind::StorageFull));
     until_true(&told, || log.text() == told).await;
     log.set(Behaviour::Full(0));

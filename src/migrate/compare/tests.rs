@@ -1,7 +1,7 @@
 use super::Finding::{Different, Extra, Incomplete, Missing};
 use super::*;
 
-/// The answers of two stock name servers and two replicas. Each has parts `part=value` of one name, with blanks between.
+/// The answers of two stock name servers and two replicas. Each text has space-separated `part=value` pairs of `name`.
 pub(in crate::migrate) fn answers<'a>(name: &str, parts: [&str; 4]) -> Vec<Answer<'a>> {
     let servers = [
         ("old1:9876", Side::Stock),
