@@ -1,8 +1,8 @@
 //! The scenarios that come with the program, as a user runs them: each in a process of its own, with
 //! real replicas, faults and checks. All must pass, and together they must have covered enough.
 //!
-//! One alone: `cargo run --locked -- chaos --scenario NAME --seed N`. Before them, a cluster that runs
-//! already is observed. All scenarios take minutes, so `cargo test` runs one, and shortly.
+//! To run one scenario: `cargo run --locked -- chaos --scenario NAME --seed N`. Another test observes a cluster that is
+//! already running. Together the scenarios take minutes, so plain `cargo test` runs only one, for a short time.
 
 #![allow(clippy::print_stdout, reason = "a test reports to whoever runs it")]
 
@@ -29,24 +29,24 @@ use signpost_testkit::random::number_from;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
-/// How long faults are injected in each.
+/// How long faults are injected in each scenario.
 const DURATION: &str = "25s";
-/// And in `members`. A replacement waits for the new member, so a slow machine would otherwise make too few.
+/// The scenario `members` runs longer: a replacement waits for the new member, so a slow machine would replace too few.
 const MEMBERS_DURATION: &str = "50s";
-/// And in the one that `cargo test` has time for.
+/// The duration of the one scenario that plain `cargo test` runs.
 const SHORT_DURATION: &str = "8s";
-/// How many run at the same time. Each mostly waits for faults to take effect.
+/// How many scenarios run at the same time. Each mostly waits for faults to take effect.
 const AT_ONCE: usize = 2;
-/// Which schedules are run; another one can be asked for.
+/// The environment variable that sets the seed of the fault schedules.
 const SEED: &str = "SIGNPOST_CHAOS_SEED";
 const SCENARIOS: usize = 16;
-/// Operations of each history.
+/// The history of each scenario must have at least this many operations.
 const OPERATIONS_MIN: u64 = 2_000;
-/// How long a cluster is observed, and the operations of that history.
+/// How long a cluster is observed, and how many operations that history must have at least.
 const OBSERVED_S: u64 = 5;
 const OBSERVED_MIN: usize = 50;
 
-/// What all of them must have covered: less proves little.
+/// What the scenarios must have covered together. With less, a pass would prove little.
 const REQUIRED: [Required; 14] = [
     ("faults", 120),
     ("leader killed", 10),
@@ -87,7 +87,7 @@ fn program() -> PathBuf {
     PathBuf::from(env!("CARGO_BIN_EXE_signpost"))
 }
 
-/// What `cargo test` has time for, on a machine without any tools too.
+/// Short enough for plain `cargo test`, and needs no installed tools.
 fn one_scenario() -> Result<(), Failed> {
     all_pass("--scenario", vec!["failover"], SHORT_DURATION, &[]).map(drop)
 }
@@ -145,7 +145,7 @@ async fn all_pass(
     Ok(summary)
 }
 
-/// `--observe`: a cluster that was there already is worked on and judged, and keeps nothing of it.
+/// `--observe` runs a workload on an existing cluster, judges the history, and leaves no data behind.
 #[tokio::main(flavor = "multi_thread", worker_threads = 2)]
 async fn observed() -> Result<(), Failed> {
     if needs::skipped(&[Need::Minutes]) {
@@ -169,7 +169,7 @@ async fn observed() -> Result<(), Failed> {
     for claim in claims {
         let judged: u64 = claim.judged.values().sum();
         match claim.number.as_str() {
-            // Those that need a journal, or a fault.
+            // These claims cannot be judged without a journal or a fault.
             "4" | "5" | "8" | "10" | "–" => assert!(claim.not_made.is_some(), "{claim:?}"),
             _ => assert!(claim.not_made.is_none() && judged > 0, "{claim:?}"),
         }

@@ -3,10 +3,10 @@
 //!
 //! | file | shows |
 //! | --- | --- |
-//! | `modes` | access control is switched on and off under load, and only strangers notice |
-//! | `credentials` | what is listed is what is refused; a revoked proof proves nothing; nobody can be locked out; `signpost chaos --observe` takes them |
-//! | `to_tls` | a cluster goes from plain text to TLS alone, replica by replica |
-//! | `bad_input` | unfinished handshakes, certificates that have ended, files that cannot be used |
+//! | `modes` | access control is switched on and off under load, and only callers without a credential notice |
+//! | `credentials` | `observe` lists what `enforced` refuses; revocation; no lockout; `chaos --observe` with credentials |
+//! | `to_tls` | a cluster goes from plain text to TLS only, replica by replica |
+//! | `bad_input` | unfinished handshakes, expired certificates, files that cannot be used |
 
 mod bad_input;
 mod credentials;
@@ -31,7 +31,7 @@ async fn administered(settings: Settings) -> (Certificates, Cluster, Client) {
     (certificates, cluster, ops)
 }
 
-/// Sets the mode, and returns the index from which on it holds.
+/// Sets the mode, and returns the log index at which it takes effect.
 async fn set_mode(by: &Client, mode: AccessMode, force: bool) -> Result<u64, String> {
     let set = PutAccessMode { mode, force, ..PutAccessMode::default() };
     Ok(by.set_access_mode(&set).await.map_err(|error| error.to_string())?.value.index)

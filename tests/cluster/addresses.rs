@@ -1,5 +1,5 @@
-//! Replicas and brokers that come back with their disks at other addresses, and those that take their
-//! place: who is who is decided by the disk, and everybody finds everybody again.
+//! Replicas and brokers come back with their disks at other addresses, or are replaced. The disk decides the
+//! identity of a process, and replicas, brokers and clients find each other again.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ async fn replicas_that_move_one_after_another_stay_one_cluster() {
     register(&cluster.client(), "broker-a", &["topic"], (1, 1)).await.expect("registered");
     for id in cluster.ids() {
         cluster.kill(id);
-        // Those that run are not told of it: they have the addresses that they were started with.
+        // The running replicas are not told of the move: they have the addresses that they were started with.
         cluster.relocate(id);
         cluster.start_replica(id).await;
         know_each_other(&cluster).await;
@@ -43,7 +43,7 @@ async fn a_replica_that_moves_while_another_is_down_makes_the_quorum_whole() {
         let (leader, [moving, third]) = cluster.roles().await;
         // A replica that is killed right after the bootstrap may not have stored yet that it is a member.
         cluster.take(moving).try_stop().await;
-        // It lacks this entry, so it cannot be elected. The one that can has only its former address.
+        // `moving` lacks this entry, so it cannot be elected. The other survivor knows only the old address of `moving`.
         cluster.client().put_kv("ns", "key", "before", None).await.expect("a write");
         cluster.kill(if is_leader_down { leader } else { third });
         cluster.relocate(moving);
@@ -94,7 +94,7 @@ async fn brokers_and_clients_outlive_all_replicas_that_they_were_given() {
     let mut cluster = Cluster::start(settings).await;
     let first_ones = cluster.ids();
     let client = cluster.client();
-    // It was given one address alone, and keeps a lease.
+    // This client is given only one address, and keeps a lease.
     let one = cluster.client_at(1, Default::default());
     let keepers =
         [keep(client.clone(), "broker-a", &["topic"]).await, keep(one, "broker-b", &[]).await];
@@ -114,7 +114,7 @@ async fn brokers_and_clients_outlive_all_replicas_that_they_were_given() {
         let read = || tokio::fs::read_to_string(&known);
         until_seen("the broker has noted the new one", read, |text| text.contains(&new_one)).await;
         cluster.command(leader, &format!("remove {old}")).await.unwrap();
-        // It cannot say any more where the others are.
+        // Now the removed replica cannot tell clients where the others are.
         cluster.local.discard(old).await;
     }
     for keeper in &keepers {
@@ -141,7 +141,7 @@ async fn a_killed_broker_comes_back_at_another_address_at_once() {
     cluster.registered_at("broker-a", second).await;
 }
 
-/// Waits until each replica, the address server included, has the addresses of today of all that are up.
+/// Waits until each running replica has the current addresses of all running replicas, also in `/rocketmq/nsaddr`.
 async fn know_each_other(cluster: &Cluster) {
     let of = |id| [cluster.peer(id), cluster.http(id), cluster.remoting(id)];
     let here = Vec::from_iter(cluster.up().into_iter().map(|id| of(id).map(|it| it.to_string())));

@@ -13,7 +13,7 @@ use crate::support::http;
 
 #[tokio::test]
 async fn routes_outlive_kill_9_of_all_replicas() {
-    // A snapshot before the first kill, and a log behind it.
+    // At the first kill there is a snapshot, and there are log entries after it.
     let settings = Settings::default().option("snapshot-every", 8).option("log-keep", 2);
     let cluster = Cluster::start(settings).await;
     let client = cluster.client();
@@ -41,7 +41,7 @@ async fn routes_outlive_kill_9_of_all_replicas() {
         cluster.kill_all();
         cluster.ids().into_iter().for_each(|id| cluster.launch(id));
         for (id, (path, expected)) in iproduct!(cluster.ids(), &before) {
-            // It may say that it cannot answer yet; anything else must be the truth.
+            // A replica may say that it cannot answer yet. Any other answer must be correct.
             let ask = || http::get(cluster.http(id), path);
             let answered = until_seen("it answers", ask, |seen| seen.status != 503).await;
             assert_eq!(answered.content(), *expected, "replica {id}: {path}");
@@ -73,7 +73,7 @@ async fn a_lone_replica_serves_local_reads_and_is_ready_after_a_while() {
             tokio::join!(cluster.get(id, "/v1/routes/topic"), cluster.get(id, &ahead));
         assert_eq!(refused.status, 503, "{}", refused.text());
         assert_eq!(ahead.status, 503, "it has not got that far: {}", ahead.text());
-        // It remembers another one as its leader, which is the worse case.
+        // A former follower still remembers another replica as its leader, which is the harder case.
         if id == follower {
             cluster.ready(id).await;
             assert_eq!(cluster.get(id, "/readyz?quorum").await.status, 503);

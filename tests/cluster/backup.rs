@@ -20,8 +20,8 @@ use crate::support::program::{self, Ended};
 /// Calls take long on a busy machine.
 const PATIENT: &str = "--timeout 30s";
 
-/// On a busy machine replicas seldom lose their leader. If that happens while a restored
-/// replica writes its addresses into the membership, it tries again.
+/// Settings for a busy machine: with longer election timeouts, replicas seldom lose their leader. If that happens while
+/// a restored replica writes its addresses into the membership, it warns and tries again.
 pub(crate) fn busy(settings: Settings) -> Settings {
     settings
         .option("election-timeout", "500ms..800ms")
@@ -42,7 +42,7 @@ pub(crate) async fn on_replica(cluster: &Cluster, id: u64, words: &str) -> Ended
     program::run(words.chain(cluster.options_of(id)), &[]).await
 }
 
-/// Starts the others empty, restores a backup at this replica, and starts it, too. Returns what the command says.
+/// Starts the other replicas empty, restores a backup at this replica, and starts it. Returns what the command says.
 async fn restore(cluster: &Cluster, id: u64, file: &Path) -> String {
     cluster.others(id).into_iter().for_each(|other| cluster.launch(other));
     let words = format!("restore {} --wait-for-peers 30s", file.display());
@@ -58,7 +58,7 @@ pub(crate) async fn return_to_backup(cluster: &Cluster) -> String {
     restore(cluster, 1, &cluster.path("backup")).await
 }
 
-/// Takes the disk of a replica that does not run away. Returns where it is now.
+/// Moves away the data directory of a stopped replica. Returns its new path.
 fn lose_disk(cluster: &Cluster, id: u64) -> PathBuf {
     let lost = cluster.path(&format!("lost-{id}"));
     fs::rename(cluster.data_dir(id), &lost).expect("moved");

@@ -8,7 +8,7 @@ use signpost_testkit::wait::{throughout, until, until_true};
 use crate::support::brokers::register;
 use crate::support::cluster::{Cluster, Settings};
 
-/// Longer than an empty replica's interval of asking who is there, and than an election.
+/// Longer than the interval at which an empty replica probes its peers, and longer than an election.
 const PAUSE: Duration = Duration::from_millis(600);
 
 #[tokio::test]

@@ -1,5 +1,5 @@
-//! The whole way of a message: a broker registers once, producers find it through any replica, and
-//! what is acknowledged is on disk, whoever dies meanwhile.
+//! A message from end to end: a broker registers once, producers find it through any replica, and
+//! acknowledged messages are on disk, even if the name cluster's leader dies meanwhile.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ async fn no_message_is_lost_when_the_name_leader_dies() {
     let line = "produce orders --count 1500 --rate 500 --send-timeout 10s -o json";
     let (leader, _) = cluster.leader().await;
     let (ended, ()) = tokio::join!(cluster.signpost(line), async {
-        // While it sends: the route of its topic is known by then.
+        // Once the topic has a route, the producer is sending. The leader is killed then.
         cluster.same_everywhere("/v1/routes/orders", |seen| seen.status == 200).await;
         cluster.kill(leader);
     });

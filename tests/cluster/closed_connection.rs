@@ -9,11 +9,11 @@ use signpost_local::proxy::Proxy;
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::scripted::ScriptedBroker;
 
-/// More than twice the time that a broker has to come back.
+/// More than twice the grace period in which a broker may reconnect.
 const TWO_GRACES: Duration = Duration::from_millis(2_500);
-/// Several times the grace for those who come back.
+/// Several times the grace period in which a broker may reconnect.
 const SPAN: Duration = Duration::from_secs(5);
-/// More than die in one test.
+/// How many brokers stay alive. They outnumber the brokers that the test kills.
 const ALIVE: usize = 9;
 /// Long enough for the leader to ask about a connection that was closed.
 const QUIET: Duration = Duration::from_secs(2);
@@ -23,7 +23,7 @@ async fn who_closes_one_connection_stays_and_who_closes_all_goes() {
     let mut cluster = Cluster::start(Settings::default()).await;
     let (leader, followers) = cluster.roles().await;
     let (at, to_leader) = (cluster.port(), [cluster.remoting(leader)]);
-    // No replica knows the name: they dial the host that its connections come from.
+    // The replicas cannot resolve this host name, so they dial the host that the broker's connections come from.
     let broker = ScriptedBroker::start_at("stock", at, "stock.test", &to_leader).await;
     let to_others = followers.map(|id| broker.connection_to(cluster.remoting(id)));
     // Each replica has seen it renew the same epoch.
@@ -41,8 +41,8 @@ async fn who_closes_one_connection_stays_and_who_closes_all_goes() {
     cluster.until_routed("stock", false).await;
 }
 
-/// A load balancer that restarts closes every connection of every broker. They live, and come back with
-/// their next registration, 30 s later: nobody is taken away meanwhile.
+/// A load balancer that restarts closes every connection of every broker. The brokers are alive, and reconnect for
+/// their next registration, 30 s later. None of them may be removed meanwhile.
 #[tokio::test]
 async fn a_load_balancer_that_closes_every_connection_takes_nobody_away() {
     let cluster = Cluster::start(Settings::default()).await;
@@ -57,7 +57,7 @@ async fn a_load_balancer_that_closes_every_connection_takes_nobody_away() {
         proxy.close_all().await;
     }
     cluster.stay_routed(SPAN, &names).await;
-    // One ends before it has come back: nobody has a connection that could tell.
+    // One broker dies before it has reconnected, so no connection of its own is left to show its death.
     brokers.pop().expect("there are three").kill_until_gone(&cluster).await;
     cluster.until_routed("one", true).await;
 }
@@ -68,7 +68,7 @@ async fn a_killed_broker_goes_whatever_replicas_it_was_connected_to_and_while_on
     let (leader, [stays, dies]) = cluster.roles().await;
     let (to_leader, to_follower) = (cluster.remoting(leader), cluster.remoting(stays));
     let (to_both, to_all) = ([to_leader, to_follower], cluster.name_servers());
-    // Others live on: when most of all brokers are missing, nobody's lease is ended.
+    // Other brokers stay alive, because no lease is ended while most brokers are missing.
     let mut alive = Vec::new();
     for number in 0..ALIVE {
         alive.push(ScriptedBroker::routed(&cluster, &format!("alive-{number}"), &to_both).await);
@@ -82,7 +82,7 @@ async fn a_killed_broker_goes_whatever_replicas_it_was_connected_to_and_while_on
     for (name, known) in [("leader-alone", to_leader), ("follower-alone", to_follower)] {
         ScriptedBroker::routed(&cluster, name, &[known]).await.kill_until_gone(&cluster).await;
     }
-    // One that was restarted since never had a connection of it.
+    // The restarted replica has never had a connection from this broker.
     let after = ScriptedBroker::routed(&cluster, "registered-after", &to_both).await;
     cluster.start_replica(dies).await;
     after.kill_until_gone(&cluster).await;

@@ -18,7 +18,7 @@ use crate::support::cluster::{Cluster, Settings};
 use crate::support::consumers::program;
 use crate::support::security::{Certificates, signing_key};
 
-/// A busy machine costs no broker its lease.
+/// The ttl is long, so that no broker loses its lease on a busy machine.
 fn settings() -> Settings {
     Settings::ttl(PATIENCE)
 }
@@ -45,7 +45,7 @@ async fn the_program_works_with_a_namesrv_addr() {
 async fn the_example_of_the_manual_works() {
     let (cluster, _broker) = Cluster::with_broker(settings()).await;
     let addresses = cluster.namesrv();
-    // It has the default deadlines, which a busy machine may miss.
+    // The example uses the default deadlines, which a busy machine may miss.
     let order = until("the example succeeds", || example::send_and_receive(&addresses)).await;
     assert_eq!(order, "42 paper clips");
 }
@@ -112,7 +112,7 @@ async fn handlers_run_side_by_side_up_to_the_limit_and_a_stop_waits_for_them() {
     assert_eq!(program::next(&mut member().await.expect("started")).await.offset(), 5);
 }
 
-/// Brokers speak TLS alone, and reading routes needs a credential.
+/// Brokers speak only TLS, and reading routes needs a credential.
 #[tokio::test]
 async fn tls_works_with_a_token_and_with_a_signing_key() {
     let certificates = Certificates::create().await;

@@ -1,9 +1,9 @@
-//! A leader that was deposed while it stood still acknowledges no heartbeat, not even those that lay
-//! in its sockets and that it reads before anything tells it (claim 7): its successor has expired the
+//! A leader that was deposed while it was paused acknowledges no heartbeat, not even those that waited
+//! in its sockets and that it reads before it learns of its successor (claim 7). The successor has expired the
 //! broker meanwhile.
 //!
-//! The heartbeats race the news of the successor. So that they can win, they come in connections that
-//! the leader has served before, and half of them lie there before anybody stands for election.
+//! The heartbeats race the successor's messages. So that they can win, they use connections that
+//! the leader has served before, and half of them are sent before any election begins.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -19,7 +19,7 @@ use crate::support::cluster::{Cluster, Settings};
 
 const TTL: Duration = Duration::from_millis(800);
 const ROUNDS: u64 = 3;
-/// In the sockets of each leader.
+/// How many heartbeats wait in the sockets of each paused leader.
 const HEARTBEATS: usize = 32;
 
 #[tokio::test]
@@ -55,14 +55,14 @@ async fn served_before(replica: SocketAddr) -> TcpStream {
     let mut stream = TcpStream::connect(replica).await.expect("it listens");
     let request = format!("GET /livez HTTP/1.1\r\nhost: {replica}\r\n\r\n");
     stream.write_all(request.as_bytes()).await.expect("sent");
-    // It comes in one piece, and what it says does not matter.
+    // The answer comes in one piece, and its content does not matter.
     let mut answer = Vec::with_capacity(16 << 10);
     let read = timeout(PATIENCE, stream.read_buf(&mut answer)).await;
     assert!(read.expect("answered in time").expect("an answer") > 0, "closed");
     stream
 }
 
-/// Writes a heartbeat that nobody may read for a while.
+/// Writes a heartbeat, and does not wait for the answer: the replica is paused.
 async fn send(stream: &mut TcpStream, name: &str, epoch: u64) {
     let body = format!("{{\"incarnation\":1,\"epoch\":{epoch}}}");
     let request = format!(

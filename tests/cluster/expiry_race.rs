@@ -20,7 +20,7 @@ const RACES: u64 = 10;
 /// How many processes of each broker race an expiry.
 const PROCESSES: u64 = 12;
 
-/// All brokers fall silent at once here; that is no reason to hold on to them.
+/// In these tests all brokers fall silent at once, and the mass-expiry brake must not delay their expiry.
 fn without_brake(ttl: Duration) -> Settings {
     Settings::ttl(ttl).scan_every(SCAN).option("brake-hold", "1ms").allow("mass-expiry brake")
 }
@@ -65,7 +65,7 @@ async fn race_heartbeats(client: Client, name: String) -> u64 {
         seq += 1;
         let epoch = match register(&client, &name, &[&name], (1, seq)).await {
             Ok(registered) => registered.epoch,
-            // It came while the former lease was ending: again, as a later write.
+            // The registration came while the former lease was ending. Retry with a higher seq.
             Err(error) if error.status() == Some(410) => continue,
             Err(error) => panic!("{name}: {error}"),
         };
@@ -103,7 +103,7 @@ async fn a_new_process_that_races_the_expiry_of_the_former_is_never_taken_away()
     assert!(won > 0, "no expiry ever met a newer process: no race");
 }
 
-/// One process after the other, each when the lease of the one before is about to end.
+/// Registers one incarnation after another, each when the lease of the previous one is about to end.
 async fn race_restarts(client: Client, number: u64) {
     let name = format!("racer-{number}");
     for incarnation in 1..=PROCESSES {
@@ -116,15 +116,15 @@ async fn race_restarts(client: Client, number: u64) {
         };
         let registered = Instant::now();
         listed_until(&client, &name, epoch, invoked + RESTART_TTL, "its registration").await;
-        // Two scans must find it overdue: when that is, depends on when they are.
+        // A lease expires when two scans have found it overdue. The times of the scans are unknown, so the wait varies.
         let step = u32::try_from((number * PROCESSES + incarnation) % 8).expect("below 8");
         sleep_until(registered + RESTART_TTL + SCAN / 2 + SCAN / 4 * step).await;
     }
 }
 
-/// The leader is cut off from its followers, by stopping them, around the moment at which it
-/// proposes the expiry, and killed; whether the entry has reached a follower, is committed, or is
-/// lost with it, differs from round to round. The followers go on, and are sent heartbeats.
+/// The followers are paused at about the moment when the leader proposes the expiry, and then the leader is killed.
+/// Whether the entry has reached a follower, is committed, or is lost with the leader differs from round to round.
+/// The followers are resumed, and are sent heartbeats.
 #[tokio::test]
 async fn an_expiry_left_by_a_dead_leader_never_removes_who_was_renewed_since() {
     const TTL: Duration = Duration::from_millis(800);
@@ -136,7 +136,7 @@ async fn an_expiry_left_by_a_dead_leader_never_removes_who_was_renewed_since() {
         let name = format!("broker-{round}");
         let registered = register(&cluster.admin(leader), &name, &[&name], (1, 1)).await;
         let epoch = registered.expect("registered").epoch;
-        // Two scans find it overdue; then it is proposed. Each round waits a little longer.
+        // The expiry is proposed when two scans have found the lease overdue. Each round waits a little longer.
         let around = TTL + SCAN / 4 * u32::try_from(round).expect("a few rounds");
         sleep(around).await;
         for follower in &followers {

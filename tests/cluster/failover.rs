@@ -55,7 +55,7 @@ async fn a_killed_leader_is_replaced_in_time_and_nothing_is_lost() {
 
     times.sort_unstable();
     assert!(times[ROUNDS / 2] < ELECTION_MIN, "most waited for an election timeout: {times:?}");
-    // Some may wait for the former leader's lease, and then for the timeout. A split vote costs another election.
+    // A failover may wait for the former leader's lease, and then for the timeout. A split vote costs another election.
     let one_election = 2 * ELECTION_MAX + Duration::from_millis(100);
     assert!(times[ROUNDS * 9 / 10] <= one_election, "{times:?}");
     assert!(times[ROUNDS - 1] <= one_election + 2 * ELECTION_MAX, "{times:?}");

@@ -1,5 +1,5 @@
-//! A replica whose disk is full stops, says why, and may be started again: it is not taken for one
-//! that must be replaced, which a supervisor would leave alone.
+//! A replica whose disk is full stops, says why, and may be started again. Its exit code is not that of a replica
+//! that must be replaced, which a supervisor would not restart.
 
 use std::time::Duration;
 
@@ -15,12 +15,12 @@ use crate::support::cluster::{Cluster, Settings};
 const KIBIBYTES: u64 = 256;
 /// More writes than there is room for.
 const WRITES_MAX: usize = 2_000;
-/// Half of the time that a replica in good health gives the requests that it has.
+/// Half of the time for which a healthy replica waits for open requests when it stops.
 const STOP_MAX: Duration = Duration::from_secs(5);
 /// A request that never ends.
 const ENDLESS: &[u8] = b"PUT /v1/kv/ns/endless HTTP/1.1\r\nhost: test\r\n\
     content-type: application/json\r\ncontent-length: 100\r\n\r\n{";
-/// The exit code that says: it may be started again.
+/// The exit code of a replica that may be started again.
 const FAILED: i32 = 1;
 
 #[tokio::test]
@@ -46,7 +46,7 @@ async fn a_replica_whose_disk_was_full_comes_back_with_all_that_was_acknowledged
         }
         assert!(acknowledged < WRITES_MAX, "its disk never was full");
         let key = format!("key-{acknowledged}");
-        // When it was the leader that stops, the first answer may be that nobody knows.
+        // If the replica that stops is the leader, the outcome of the first try may be unknown.
         until("the two others go on", || client.put_kv("ns", &key, &value, None)).await;
         acknowledged += 1;
     };
@@ -55,7 +55,7 @@ async fn a_replica_whose_disk_was_full_comes_back_with_all_that_was_acknowledged
     let last = log.lines().last().unwrap_or_default();
     assert_contains(&last, &["its disk failed: File too large", "make room", "start it again"]);
 
-    // Nor when it is started in vain, which it is until there is room.
+    // While the disk is still full, a new start fails with the same exit code.
     cluster.launch_by(full, small_disk::launcher(KIBIBYTES));
     let mut in_vain = cluster.take(full);
     assert_eq!(in_vain.ended().await.code(), Some(FAILED), "{}", in_vain.log());

@@ -10,7 +10,7 @@ use crate::support::cluster::{Cluster, Settings};
 use crate::support::load::Load;
 
 const ROUNDS: u64 = 5;
-/// It is so long that a wait for it cannot be mistaken for a handover on a machine that stalls.
+/// The election timeout is so long that an election cannot be mistaken for a handover, even on a machine that stalls.
 const ELECTION: &str = "4s..5s";
 /// How long a write may take. It is less than an election timeout.
 const WAIT_MAX: Duration = Duration::from_secs(3);

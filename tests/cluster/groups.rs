@@ -15,7 +15,7 @@ use signpost_testkit::wait::{PATIENCE, throughout, until, until_seen};
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::group::NAME;
 
-/// No test waits this long, so silence is not what elects.
+/// No test waits this long, so this timeout never causes an election.
 const LONG: Duration = Duration::from_secs(300);
 const SHORT: Duration = Duration::from_secs(3);
 /// How long a replica waits for a former master to answer its notice. A stall may take longer, so tests that need the
@@ -50,7 +50,7 @@ async fn pair() -> (Cluster, [GroupBroker; 2]) {
     (cluster, pair)
 }
 
-/// Has this member elected. Returns how long it took until it was told.
+/// Asks the controller to elect this member. Returns how long it took until the member was told of its role.
 async fn designate(member: &GroupBroker) -> Duration {
     let began = Instant::now();
     let elect = member.request(request::CONTROLLER_ELECT_MASTER, &[("designateElect", "true")]);
@@ -82,7 +82,7 @@ async fn the_slave_with_the_longest_log_replaces_a_master_that_dies_with_the_lea
     let servers = cluster.name_servers();
     let (mut third, mut behind) = (started(3, &servers).await, started(4, &servers).await);
     first.set_in_sync(&[1, 2, 3]).await;
-    // More than 2 GiB apart. The longest log of all is not in sync.
+    // The offsets are more than 2 GiB apart. The member with the longest log is not in sync.
     for (broker, max_offset) in [(&mut second, 200), (&mut third, 3 << 30), (&mut behind, 4 << 30)]
     {
         broker.beat(max_offset, LONG);
@@ -97,7 +97,7 @@ async fn the_slave_with_the_longest_log_replaces_a_master_that_dies_with_the_lea
     for broker in [&third, &second, &behind] {
         assert_eq!(broker.told_of(3).await, 2);
     }
-    // A slave that is first learns where to follow all the same.
+    // A slave that registers before the new master still learns that master's replication address.
     assert_eq!(second.register_routes(2, 2).await.ext.get("haServerAddr"), Some("ha-of-3:1"));
     third.register_routes(0, 2).await;
     assert_eq!(routed_master(&cluster).await, Some(third.address.clone()));
@@ -186,7 +186,7 @@ async fn closed_connections_and_lost_replicas_replace_no_master_that_lives() {
     throughout(Duration::from_secs(1), stays).await;
     proxy.restore();
 
-    // Only one replica hears it, and the other one dials it too.
+    // Only one replica gets the master's heartbeats, but the other one dials the master too.
     group(&cluster, "it is heard again", |group| group.members[0].alive).await;
     drop(first);
     assert_eq!(elected(&cluster, 2).await, ["first", "gone"]);

@@ -37,7 +37,7 @@ async fn a_follower_that_missed_more_than_the_log_holds_catches_up_under_load() 
     cluster.until_applied(goal).await;
     writers.stop().await;
     cluster.converged().await;
-    // It has never applied these itself: they came in a snapshot.
+    // The journal has a gap: the follower never applied those entries, because it got a snapshot.
     let records = journal().await.expect("a readable journal");
     let applied = records.iter().map(|record| record.index).sorted();
     let gap = applied.tuple_windows().map(|(one, next)| next - one).max().unwrap_or_default();

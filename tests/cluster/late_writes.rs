@@ -1,5 +1,5 @@
 //! Claim 5: a late unregister with an old epoch removes nothing; a late PUT of the former process,
-//! or from before its DELETE, changes nothing. Not after a failover, nor a restart of all, either.
+//! or from before its DELETE, changes nothing. This also holds after a failover, and after a restart of all replicas.
 
 use signpost_client::Claim;
 use signpost_client::types::Conflict;
@@ -27,7 +27,7 @@ async fn late_writes_change_nothing() {
 
     for trouble in [Trouble::None, Trouble::Failover, Trouble::RestartOfAll] {
         trouble.make(&cluster).await;
-        // Of the former process: a PUT under way, and a new one.
+        // The former process sends delayed PUTs, and a new one.
         for (seq, topic) in [(1, "old"), (2, "topic"), (9, "old")] {
             let refused = put((1, seq), topic).await.expect_err("superseded");
             assert_eq!(refused.conflict(), Some(Conflict::Superseded), "{refused}");
@@ -49,7 +49,7 @@ async fn late_writes_change_nothing() {
     delete((2, 3), present).await.expect("its own goodbye");
     for trouble in [Trouble::None, Trouble::Failover, Trouble::RestartOfAll] {
         trouble.make(&cluster).await;
-        // From before the DELETE, and the DELETE's own number.
+        // These PUTs have a seq from before the DELETE, and the DELETE's own seq.
         for seq in [1, 3] {
             let late = put((2, seq), "topic").await.expect_err("removed since");
             assert!(matches!(late.status(), Some(409 | 410)), "{late}");
@@ -62,7 +62,7 @@ async fn late_writes_change_nothing() {
             assert_eq!(gone.status, 404, "after {trouble:?}: {}", gone.text());
         }
     }
-    // Its next write is welcome.
+    // A write with a higher seq is accepted.
     let anew = put((2, 4), "topic").await.expect("a later write").epoch;
     assert!(anew > present);
     cluster.same_everywhere("/v1/routes/topic", |_| true).await.ok();

@@ -16,7 +16,7 @@ const TTL: Duration = Duration::from_secs(3);
 /// Heartbeats, and registrations that change nothing, leave the log index unchanged (promise 2).
 #[tokio::test]
 async fn heartbeats_leave_the_log_index_unchanged() {
-    /// How often the measurement is begun anew when an election falls into it.
+    /// How often the measurement is tried. An election during a try spoils it.
     const TRIES: usize = 10;
     let cluster = Cluster::start(Settings::ttl(TTL)).await;
     let start = |name| keep(cluster.client(), name, &["topic"]);
@@ -101,11 +101,11 @@ async fn of_20_brokers_12_cut_off_lose_none_until_the_brake_is_released() {
     until_alarm(&cluster, 1).await;
     throughout(2 * ttl, async || assert_eq!(listed(&cluster.client()).await.len(), ALL)).await;
     for id in cluster.ids() {
-        // After an election the new leader needs a moment to raise it again.
+        // After an election the new leader needs a moment to raise the alarm again.
         until_alarm(&cluster, id).await;
     }
 
-    // Not for everybody: only with the token of the replica that is asked.
+    // A release needs the admin token of the replica that is asked.
     let (path, token) = ("/v1/alarms/mass-expiry/release", cluster.token(2));
     for wrong in [None, Some("0123456789abcdef0123456789abcdef")] {
         let refused = request(cluster.http(2), Method::POST, path, wrong).await;

@@ -23,7 +23,7 @@ use crate::support::security::Certificates;
 
 const ORDER: &str = "ORDER_TOPIC_CONFIG";
 
-/// One of the name servers that the installation has had so far.
+/// Stands in for one of the stock name servers from which an installation migrates.
 struct Old {
     address: SocketAddr,
     client: Client,
@@ -63,7 +63,7 @@ fn settings() -> Settings {
     Settings::default().option("lease-ttl", "1h")
 }
 
-/// Each difference in a line.
+/// One line of text for each difference in the report.
 fn differences(report: &Value) -> Vec<String> {
     let line = |one: &Value| {
         let words = ["finding", "kind", "name", "part"].map(|field| one[field].as_str().unwrap());
@@ -99,7 +99,7 @@ async fn clients_may_move_when_nothing_is_missing_and_back_when_nothing_is_missi
     for old in [&one, &two] {
         old.client.put_kv("own", "k", "v", None).await.unwrap();
     }
-    // The second has never heard of this broker.
+    // The second name server has never heard of this broker.
     register(&one.client, "b", &["orders"], (1, 1)).await.unwrap();
     let file = cluster.path("kvConfig.json");
     fs::write(&file, r#"{"configTable":{"own":{"k":"v"}}}"#).unwrap();
@@ -122,7 +122,7 @@ async fn clients_may_move_when_nothing_is_missing_and_back_when_nothing_is_missi
     let advice = format!("NAMESRV_ADDR='{}'", cluster.namesrv_addr());
     ended.exits(0, &["the stock name servers disagree", &left_out, "may be moved to", &advice]);
 
-    // What harms nobody on the way in is in the way of those who return to the second.
+    // The second name server still lacks broker b. That is harmless for `--from`, but blocks the way back.
     let (code, report) = migrate(&cluster, &format!("check --to {stock}")).await;
     assert_eq!((code, differences(&report)), (1, expected.map(str::to_owned)[1..].to_vec()));
     register(&two.client, "b", &["orders"], (1, 1)).await.unwrap();
@@ -183,7 +183,7 @@ async fn both_sides_may_speak_tls_alone_and_ours_may_refuse_strangers() {
     cluster.migrate(&signed).await.ok();
 }
 
-/// Its own answer to a request, given how many routes it was asked for before.
+/// A scripted server's answer to a request, given how many routes it was asked for before. `None`: a replica answers.
 type Script = fn(&RemotingCommand, usize) -> Option<RemotingCommand>;
 
 /// Checks against a server that answers what a replica answers, except where its script has another answer. Returns the

@@ -20,7 +20,7 @@ async fn a_paused_leader_expires_nobody_who_renews() {
     cluster.stay_routed(PAUSE, &["of-kept"]).await;
     let (_, newer) = cluster.leader().await;
     assert!(newer > term, "the others went on without it");
-    // What the former leader thinks of its leases is five seconds old.
+    // The former leader's view of the leases is five seconds old.
     cluster.resume(leader);
     cluster.stay_routed(TTL + TTL / 2, &["of-kept"]).await;
     only_the_kept_is_left(&cluster, &keeper).await;
@@ -33,7 +33,7 @@ async fn a_leader_without_followers_expires_nobody_who_tries_to_renew() {
     for follower in &followers {
         cluster.pause(*follower).await;
     }
-    // No quorum: heartbeats cannot be acknowledged, and all leases are overdue before it is over.
+    // No quorum: heartbeats cannot be acknowledged, and all leases are overdue before the pause ends.
     cluster.stay_routed(PAUSE, &["of-kept"]).await;
     let held = keeper.status().borrow().held_until.expect("it was registered");
     assert!(held < Instant::now(), "the lease was overdue");
@@ -50,7 +50,7 @@ async fn a_leader_without_followers_expires_nobody_who_tries_to_renew() {
 async fn a_leader_that_stood_still_in_its_own_term_gives_every_broker_its_full_ttl() {
     let cluster = Cluster::start(Settings::ttl(TTL).allow_removals()).await;
     let (leader, others) = cluster.roles().await;
-    // Alone it is deposed by nobody.
+    // As the only member, the leader cannot be deposed.
     for other in &others {
         cluster.command(leader, &format!("remove {other}")).await.unwrap();
     }

@@ -248,7 +248,7 @@ async fn a_new_master_goes_by_its_log_if_that_lacks_a_delivery_or_a_deletion() {
     cluster.signpost("topic delete deleted").await.ok();
     let progress = || fetch(&client, master.address, request::GET_ALL_DELAY_OFFSET);
     until_seen("it is delivered", progress, |table| table["offsetTable"]["1"] == 1).await;
-    // The tables use another connection. The slave copies the topics once more, and the other tables twice.
+    // Tables are copied over another connection. Wait until the slave has copied the topics once, and the others twice.
     insist(&client, master.address, update_topic("later", 1, 1, 6)).await;
     let call = |code, offset| offset_request(code, "g", TOPIC, offset);
     let ask = || done(&client, slave.address, call(request::QUERY_CONSUMER_OFFSET, ""));

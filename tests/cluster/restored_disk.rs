@@ -9,7 +9,7 @@ use crate::support::process::copy_directory;
 const KEY: &str = "/v1/kv/ns/key";
 const WARNING: &str = "a replica has lost log entries";
 
-/// The leader already had its acknowledgement of what it lacks now.
+/// The replica had already acknowledged to this leader the entries that it now lacks.
 #[tokio::test]
 async fn a_replica_on_an_older_copy_of_its_disk_catches_up_under_the_same_leader() {
     let settings = Settings::default().option("election-timeout", "2s..3s").allow(WARNING);

@@ -53,7 +53,7 @@ async fn a_broker_that_is_down_is_named_and_deletes_the_topic_when_it_is_back() 
     assert_eq!(route, None);
 }
 
-/// Otherwise producers would send to it, and the messages would be deleted a moment later.
+/// Otherwise producers would send to the topic, and their messages would be deleted a moment later.
 #[tokio::test]
 async fn a_broker_that_was_away_does_not_bring_a_deleted_topic_into_the_routes_for_a_moment() {
     let mut cluster = Cluster::start(Settings::ttl(TTL)).await;
@@ -66,7 +66,7 @@ async fn a_broker_that_was_away_does_not_bring_a_deleted_topic_into_the_routes_f
     register(&cluster.client(), "stays", &["orders"], (1, 1)).await.expect("registered");
     let (leader, [follower, _]) = cluster.roles().await;
     let follower = cluster.admin(follower);
-    // Under a host name, so that the leader has no reason yet to call it.
+    // The broker first registers a host name, so that the leader has no reason yet to call it.
     let elsewhere = claimed("away", &["orders"], 1, 1);
     follower.register(&identity("away"), &elsewhere, false).await.expect("registered");
     let removed = http::request(cluster.http(leader), Method::DELETE, &path("away"), None).await;
@@ -98,7 +98,7 @@ async fn more_queues_are_written_and_read_at_once() {
     assert!(!spread.stderr.contains("broker-a"), "{spread:?}");
 }
 
-/// How many messages somebody reads who reads all.
+/// How many messages `signpost consume` reads from the whole topic.
 async fn consumed(cluster: &Cluster, topic: &str) -> usize {
     cluster.signpost(&format!("consume {topic} -o json")).await.ok().lines().count()
 }

@@ -1,6 +1,6 @@
 //! When brokers on 9876, and embedded ones, leave the routes of all replicas: the table of docs/GUARANTEES.md, "Closed
-//! connections", row by row, for brokers that know every replica and for those that know one address
-//! before them, with all replicas up and with one that has died since.
+//! connections", row by row. Brokers know every replica, or only the address of a load balancer in front of
+//! the replicas. Either all replicas are up, or one has died after the brokers registered.
 
 use std::time::Duration;
 
@@ -12,13 +12,13 @@ use crate::support::cluster::{Cluster, Settings};
 use crate::support::process::Process;
 use crate::support::scripted::{GONE_WITHIN, ScriptedBroker};
 
-/// What some of the scripted brokers ask for.
+/// The lease ttl that some of the scripted brokers ask for.
 const TTL: Duration = Duration::from_secs(6);
 /// A killed broker that is gone within [`GONE_WITHIN`] has not waited for this lease.
 const EMBEDDED_TTL: Duration = Duration::from_secs(10);
 /// Long enough for the leader to ask about a closed connection, and for the replicas to tell each other of new ones.
 const QUIET: Duration = Duration::from_secs(2);
-/// Longer than all of it takes.
+/// Longer than the whole test.
 const LONG: Duration = Duration::from_secs(600);
 
 #[tokio::test]
@@ -32,7 +32,7 @@ async fn scripted_brokers_while_one_replica_is_down() {
 }
 
 async fn scripted_rows(one_dies: bool) {
-    // Leases are looked at more often than this, because some are shorter than usual.
+    // The leader checks leases more often than this interval, because some leases are shorter than the default.
     let cluster = Cluster::start(Settings::default().scan_every(TTL)).await;
     let name_servers = cluster.name_servers();
     let proxy = Proxy::start(&name_servers).await;
@@ -63,13 +63,13 @@ async fn start(group: &str, servers: &[std::net::SocketAddr]) -> [ScriptedBroker
 
 async fn end_scripted(cluster: &Cluster, [killed, leaving, frozen, living]: [ScriptedBroker; 4]) {
     let rows = async {
-        // The last that is heard of it, though it keeps its connections and its port.
+        // This is the frozen broker's last request, though it keeps its connections and its port.
         frozen.register(0).await;
         let froze = Instant::now();
 
         killed.kill_until_gone(cluster).await;
 
-        // It is the master again after a while as a slave. It keeps its connections and its port.
+        // This broker becomes a slave, then the master again, and unregisters. It keeps its connections and its port.
         leaving.register(1).await;
         leaving.register(0).await;
         let at = Instant::now();
@@ -104,7 +104,7 @@ async fn embedded_brokers_while_one_replica_is_down() {
 }
 
 async fn embedded_rows(one_dies: bool) {
-    // Half of the brokers go, so one that is slow would be enough for the brake.
+    // Half of the brokers leave, so one more that renews late would trigger the mass-expiry brake.
     let settings = Settings::ttl(EMBEDDED_TTL).option("brake-share", "1.0");
     let mut cluster = Cluster::start(settings).await;
     let proxy = Proxy::start(&cluster.http_servers()).await;

@@ -1,4 +1,4 @@
-//! Identity of replicas: a wiped one cannot vote, is refused with the way to replace it, and
+//! Identity of replicas: a wiped one cannot vote, its refusal says how to replace it, and
 //! replacing it works. A removed one answers 421.
 
 use std::fs;
@@ -13,14 +13,14 @@ use crate::support::brokers::register;
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::program::signpost;
 
-/// Many elections' worth of time.
+/// Long enough for many elections.
 const MANY_ELECTIONS: Duration = Duration::from_secs(3);
 /// The exit code that says: do not just start it again.
 const CANNOT_GO_ON: i32 = 3;
 
 #[tokio::test]
 async fn a_wiped_replica_cannot_vote_away_what_was_acknowledged() {
-    // The third may ask the wiped one for its vote before that has ended.
+    // The third replica may ask the wiped one for its vote before the wiped one has exited.
     let cluster = Cluster::start(Settings::default().allow_refusals()).await;
     let (leader, [wiped, behind]) = cluster.roles().await;
     // Acknowledged by the leader and the one that will be wiped; the third has not got it.
@@ -29,7 +29,7 @@ async fn a_wiped_replica_cannot_vote_away_what_was_acknowledged() {
     cluster.kill(leader);
     cluster.kill(wiped);
     fs::remove_dir_all(cluster.data_dir(wiped)).expect("wiped");
-    // Nobody can answer it who it is until the third goes on.
+    // Until the third replica resumes, nobody can tell the wiped one that its id is taken.
     cluster.resume(behind);
     cluster.launch(wiped);
     let mut refused = cluster.take(wiped);
@@ -38,7 +38,7 @@ async fn a_wiped_replica_cannot_vote_away_what_was_acknowledged() {
     let last = log.lines().last().unwrap_or_default();
     let parts = [&format!("signpost cluster remove {wiped}"), "--join", "cluster add", "promote"];
     signpost_testkit::assert_contains(&last, &parts);
-    // Its vote and the third's would have been a majority without the registration.
+    // The wiped replica and the third one would have been a majority that lacks the registration.
     throughout(MANY_ELECTIONS, async || {
         let status = cluster.status(behind).await.expect("it is up");
         assert_ne!(status.role, "leader", "{status:?}");
@@ -93,14 +93,14 @@ async fn a_lost_replica_is_replaced_and_a_removed_one_says_so() {
     until_true("the log tells of the removal, the addition and the promotion", || told() >= 3)
         .await;
 
-    // Its vote counts: without the old leader the two others go on.
+    // The new replica's vote counts: without the old leader the two others go on.
     cluster.kill(leader);
     let (successor, _) = cluster.leader().await;
     let again = cluster.same_everywhere("/v1/routes/topic", |seen| seen.status != 503).await;
     assert_eq!(again.content(), route.content());
     cluster.start_replica(leader).await;
 
-    // A member that runs learns that it is removed, and never answers an ageing route again.
+    // A running member learns that it is removed, and stops serving its routes, which would become stale.
     let removed = leader;
     cluster.command(successor, &format!("remove {removed}")).await.unwrap();
     for restarted in [false, true] {

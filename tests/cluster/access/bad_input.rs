@@ -1,4 +1,4 @@
-//! What is broken is named, and harms nobody else.
+//! Errors name the broken certificate or file, and unfinished handshakes do not harm other clients.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -24,7 +24,7 @@ use crate::support::security::Certificates;
 
 /// Clients that begin a handshake and never finish it.
 const UNFINISHED: usize = 1_000;
-/// What each of them may cost a replica.
+/// How much of a replica's memory one unfinished handshake may use.
 const BYTES_EACH_MAX: u64 = 64 << 10;
 /// How many reads an honest client makes meanwhile, and how long 99 % of them may take at most.
 const CALLS: usize = 300;
@@ -77,13 +77,12 @@ async fn honest_reads(honest: &Client) -> Duration {
     times[CALLS * 99 / 100]
 }
 
-/// This process opens more connections than many systems allow at first.
+/// This process opens more connections than many systems allow by default.
 fn raise_limit_on_open_files() {
     let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
     setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).expect("up to the maximum");
 }
 
-/// The first message of a handshake.
 async fn client_hello(tls: &TlsClient) -> Vec<u8> {
     let (near, mut far) = duplex(64 << 10);
     let tls = tls.clone();
@@ -145,7 +144,7 @@ async fn a_certificate_that_has_ended_proves_nothing_and_is_named() {
     let replica = cluster.http(1);
     let line =
         format!("brokers --timeout 1s --namesrv https://{replica} --tls-dir {}", reader.display());
-    // It ends with the second in which it was issued.
+    // The certificate expires at the end of the second in which it was issued.
     let refusal = async || signpost(&line, &[]).await.result().err().ok_or("it is accepted");
     until("the replica's certificate is refused", refusal).await.says(&["expired"]);
     cluster.until_logged(1, "has ended on").await;
@@ -153,7 +152,7 @@ async fn a_certificate_that_has_ended_proves_nothing_and_is_named() {
     until_seen("it raises an alarm", alarms, |alarms| alarms.contains("has ended on")).await;
 }
 
-/// Replaces a certificate by one for the same names that ends after this time.
+/// Replaces a certificate by one for the same names that expires after `valid`.
 fn replace(certificates: &Certificates, owner: &str, name: &str, valid: Duration) {
     let read = |file: &str| fs::read_to_string(certificates.authority().join(file)).expect("read");
     let authority = Authority::open(&read("ca.crt"), &read("ca.key")).expect("its own files");

@@ -1,4 +1,4 @@
-//! What credentials are good for, on every replica.
+//! What credentials allow, checked on every replica.
 
 use std::fs;
 use std::path::Path;
@@ -22,7 +22,7 @@ use crate::support::program::signpost;
 use crate::support::scripted::ScriptedBroker;
 use crate::support::security::signing_key;
 
-/// Without a token, and with that of a credential of each role.
+/// `nobody` has no token. Each other caller has the token of a credential with that role.
 const CALLERS: [&str; 4] = ["nobody", "reader", "broker", "admin"];
 
 #[tokio::test]
@@ -84,7 +84,7 @@ fn requests(cluster: &Cluster, value: &str) -> Vec<(&'static str, &'static str, 
     requests
 }
 
-/// The status of an answer to this request. Another replica is asked for each path.
+/// The status of the answer to this request. The path selects the replica, so that several replicas are asked.
 async fn answer(cluster: &Cluster, request: &Request) -> u16 {
     let replica = cluster.http(1 + request.path.len() as u64 % 3);
     http::send(replica, request, PATIENCE).await.expect("an answer").status
@@ -219,13 +219,13 @@ async fn nobody_can_lock_himself_out() {
     register(&cluster.client(), "broker", &[], (1, 1)).await.expect("everybody may");
 }
 
-/// Whether this status refuses somebody who has proved nothing, or whose proof counts no more. A replica may still have
-/// to learn which of both he is.
+/// Whether this status refuses a caller who has no proof, or a revoked one. Both statuses count, because a replica may
+/// not have applied the revocation yet.
 fn is_refusal(status: Option<u16>) -> bool {
     matches!(status, Some(401 | 403))
 }
 
-/// `signpost chaos --observe` works while the rules are enforced.
+/// `signpost chaos --observe` works while access control is enforced.
 #[tokio::test]
 async fn an_administrator_observes_over_tls_and_others_are_told_what_they_lack() {
     const NOT_ENOUGH_IS_KNOWN: i32 = 2;

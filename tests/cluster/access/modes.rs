@@ -1,6 +1,6 @@
-//! Access control is switched on and off while brokers register and clients read. The leader is killed on the way, and
-//! the replicas get new certificates. No registration is lost, no read fails, no connection breaks; and from the index
-//! on at which the rules are enforced, nothing is applied that a stranger has asked for.
+//! Access control is switched on and off while brokers register and clients read. Meanwhile the leader is killed, and
+//! the replicas get new certificates. No registration is lost, no read fails, and no connection breaks. After the index
+//! at which the rules are enforced, no write of a stranger (a caller without a credential) is applied.
 
 use std::io;
 use std::net::SocketAddr;
@@ -22,7 +22,7 @@ use crate::support::load::Load;
 use crate::support::scripted::ScriptedBroker;
 use crate::support::security::Certificates;
 
-/// Between two calls of one caller. There are several, and they share the machine with three replicas.
+/// The pause between two calls of one caller. Several callers share the machine with three replicas.
 const PAUSE: Duration = Duration::from_millis(20);
 /// The lease of a broker that must renew it several times while this test runs.
 const LEASE: Duration = Duration::from_secs(6);
@@ -67,7 +67,7 @@ async fn modes_change_under_load_and_only_strangers_notice() {
     let enforce = || set_mode(&ops, AccessMode::Enforced, true);
     let enforced = until("the rules are enforced", enforce).await;
     strangers.until_more(CALLS).await;
-    // It was not there when the mode changed.
+    // This replica was down when the mode changed.
     cluster.start_replica(leader).await;
     let late = cluster.client_at(leader, Options::default());
     let refused = register(&late, "stranger-late", &[], (1, 1)).await;
@@ -121,7 +121,7 @@ fn registering(
     broker: &ScriptedBroker,
 ) -> Load<Option<String>> {
     let tools = (client.clone(), cluster.name_servers(), broker.described(0).registration());
-    // No answer is no refusal: brokers try again, too.
+    // A missing answer does not count as a refusal: a real broker would try again.
     Load::with(tools, 3, |(client, servers, registration), server, _| async move {
         let answer = ask(&client, servers[server as usize], registration).await;
         sleep(PAUSE).await;
@@ -130,7 +130,7 @@ fn registering(
     })
 }
 
-/// Reads routes, of which each must be there each time.
+/// Reads the routes of these topics again and again. Each read must find its route.
 fn reading(cluster: &Cluster, topics: [&'static str; 2]) -> Load<()> {
     let client = cluster.client().with_timeout(PATIENCE);
     Load::with(client, topics.len() as u64, move |client, topic, _| async move {
@@ -141,7 +141,7 @@ fn reading(cluster: &Cluster, topics: [&'static str; 2]) -> Load<()> {
     })
 }
 
-/// Registers brokers without any proof, each time another one. Returns the statuses of failures.
+/// Registers one new broker after another, without any proof. Returns the statuses of failures.
 fn strangers(cluster: &Cluster) -> Load<Option<u16>> {
     Load::with(cluster.client(), 1, |client, _, turn| async move {
         let registered = register(&client, &format!("stranger-{turn}"), &[], (1, 1)).await;

@@ -1,4 +1,4 @@
-//! A cluster that speaks plain text gets certificates, replica by replica, and in the end speaks TLS alone. Meanwhile
+//! A cluster that speaks plain text gets certificates, replica by replica, and in the end speaks only TLS. Meanwhile
 //! brokers register and clients read.
 
 use std::time::Duration;
@@ -16,7 +16,7 @@ use crate::support::scripted::ScriptedBroker;
 use crate::support::security::Certificates;
 
 const PAUSE: Duration = Duration::from_millis(10);
-/// What each port of a replica serves.
+/// For each port of a replica, the option that says whether it serves TLS, plain text or both.
 const PORTS: [&str; 3] = ["peer-tls", "http-tls", "remoting-tls"];
 
 #[tokio::test]
@@ -30,7 +30,7 @@ async fn a_cluster_goes_from_plain_text_to_tls_alone_replica_by_replica() {
     for id in [first, second] {
         give_certificate(&cluster, &certificates, id).await;
     }
-    // One that speaks plain text alone joins two that prefer TLS.
+    // A replica that speaks only plain text joins two that prefer TLS.
     cluster.restart(last).await;
     give_certificate(&cluster, &certificates, last).await;
     load.until_more(10).await;
@@ -47,7 +47,7 @@ async fn a_cluster_goes_from_plain_text_to_tls_alone_replica_by_replica() {
     load.until_more(10).await;
     load.stop().await;
 
-    // Now plain text changes nothing, and is told why.
+    // Now a write in plain text is refused, and the answer says why.
     let refused = register(&cluster.client(), "plain", &[], (1, 1)).await.expect_err("plain text");
     assert_eq!(refused.status(), Some(403), "{refused}");
     assert!(refused.to_string().contains("TLS"), "{refused}");
@@ -80,7 +80,7 @@ async fn replicas_with_different_authorities_say_so() {
     cluster.take(1).says("its certificate is not from a trusted authority").await;
 }
 
-/// From now on it serves TLS and plain text.
+/// Restarts the replica with a certificate. It then serves both TLS and plain text.
 async fn give_certificate(cluster: &Cluster, certificates: &Certificates, id: u64) {
     cluster.give_option(id, "tls-dir", certificates.dir(&format!("replica {id}")).display());
     cluster.restart(id).await;

@@ -19,7 +19,7 @@ async fn three_voters_are_back_within_a_minute_and_a_former_member_stays_out() {
     let cluster = Cluster::start(busy(Settings::default()).allow_refusals()).await;
     let former = uuid(&cluster, 1).await;
     let (leader, [left, other]) = cluster.roles().await;
-    // So the disk that is left has acknowledged every write. It may not know that the last one is committed.
+    // With `other` down, `left` must acknowledge every write. It may not know that the last one is committed.
     cluster.kill(other);
     for key in 0..20 {
         cluster.put(&key.to_string(), "acknowledged").await;

@@ -1,4 +1,4 @@
-//! A restored cluster has the tables of its backup, and those who knew the former one find it.
+//! A restored cluster has the tables of its backup, and the brokers and clients of the former cluster find it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -68,7 +68,7 @@ async fn a_backup_under_load_gives_a_fresh_cluster_equal_tables() {
 async fn brokers_and_clients_of_the_former_cluster_bring_back_what_the_backup_lacks() {
     let (cluster, _broker) =
         Cluster::with_broker(busy(Settings::ttl(Duration::from_secs(12)))).await;
-    // This one sends no heartbeat during the test, so another call of its client meets the new cluster first.
+    // This broker sends no heartbeat during the test, so another call of its client reaches the new cluster first.
     let shared = cluster.client();
     let content = Registration { lease_ttl_ms: Some(3_600_000), ..registration("quiet", &["old"]) };
     let keeper = keep_as(shared.clone(), "quiet", content).await;

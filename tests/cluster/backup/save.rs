@@ -9,7 +9,7 @@ use crate::support::program::signpost;
 
 #[tokio::test]
 async fn with_one_replica_down_then_with_two_and_then_from_a_directory() {
-    // So the directory has a snapshot, and a log behind it.
+    // With this option the data directory has a snapshot, and log entries after it.
     let cluster = Cluster::start(busy(Settings::default()).option("snapshot-every", 8)).await;
     let dir = cluster.directory("backups");
     let file = |name: &str| dir.join(name).display().to_string();

@@ -1,4 +1,4 @@
-//! `signpost config check` says what a start would, and a start says it in the same words.
+//! `signpost config check` reports the problems that a start would report, in the same words.
 
 use std::fs;
 
@@ -15,7 +15,7 @@ fn written(dir: &TempDir, text: &str) -> String {
     path.display().to_string()
 }
 
-/// A sample of `deploy/`, with hosts that are looked up nowhere.
+/// A sample of `deploy/`, with its host names replaced by loopback addresses, so that nothing is resolved.
 fn sample(name: &str) -> String {
     let text = read(&format!("deploy/{name}"));
     text.replace("name-", "127.0.0.").replace("broker-a.", "127.0.0.1.").replace(".example", "")
@@ -62,7 +62,7 @@ async fn everything_that_is_wrong_is_told_at_once_and_nothing_is_made() {
         checked.says(&[problem]);
     }
 
-    // Without those, what does not fit together.
+    // Once those two mistakes are removed, the check reports the options that conflict.
     let text = text.replace("lease-ttl = 120\n", "").replace("scan_interval = \"1s\"\n", "");
     fs::write(file, text).expect("written");
     let checked = run(["config", "check", file], &[]).await;

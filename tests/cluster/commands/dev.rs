@@ -1,4 +1,4 @@
-//! `signpost dev` keeps what its screen promises.
+//! `signpost dev` does what its output promises.
 
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::process::Command;
@@ -12,7 +12,7 @@ use crate::support::cluster::{MachineGuard, share_machine};
 use crate::support::process::Process;
 use crate::support::program::{Ended, signpost};
 
-/// The ports of a cluster that is not shifted.
+/// The ports that `dev` uses without `--port-offset`.
 const PORTS: [u16; 18] = [
     7876, 7886, 7896, 8876, 8886, 8896, 9876, 9886, 9896, 10911, 10912, 10913, 10914, 10915, 10916,
     10917, 10918, 10921,
@@ -31,7 +31,7 @@ impl Site {
         Self { dir: TempDir::new().expect("a directory"), offset: free_offset(), _machine }
     }
 
-    /// Where `dev` serves here what it usually serves at this port.
+    /// The address to which this site's offset moves a default port of `dev`.
     pub(crate) fn at(&self, port: u16) -> SocketAddr {
         (Ipv4Addr::LOCALHOST, port + self.offset).into()
     }

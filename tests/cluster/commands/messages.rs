@@ -28,7 +28,7 @@ async fn a_file_with_an_order_key_keeps_its_order_however_it_is_sent() {
         let shown = cluster.signpost(&format!("consume {topic} -o json")).await.ok();
         assert!(bodies(&shown) == lines, "{how}: not in the order of the file");
     }
-    // Without an order key these take another path.
+    // Without an order key, `--async` and `--oneway` take another code path.
     for (topic, outcome) in [("async", "1 sent"), ("oneway", "1 handed over unacknowledged")] {
         let line =
             format!("produce {topic} --count 1 --{topic} --attempt-timeout 30s --send-timeout 30s");
@@ -36,7 +36,7 @@ async fn a_file_with_an_order_key_keeps_its_order_however_it_is_sent() {
         let show = async || cluster.signpost(&format!("consume {topic} -o json")).await.result();
         until_seen(topic, show, |shown| bodies(shown).len() == 3001).await;
     }
-    // It ends with its last batch, and not when the next one would be due.
+    // The command ends after its last batch, and not when the next one would be due.
     cluster.produce_once("batch --batch 600 --count 600 --rate 1").await;
 
     broker.kill();
@@ -61,7 +61,7 @@ async fn following_goes_on_over_restarts_of_everybody_until_it_is_told_to_stop()
     };
     until_shown(&["one"]).await;
 
-    // Killed, and back with its data at another port.
+    // The broker is killed, and comes back with its data at another port.
     broker.kill();
     broker = cluster.registered_broker("broker-a").await;
     cluster.produce_once("orders --count 1 --body two").await;

@@ -17,7 +17,7 @@ const PROGRAM: &str = env!("CARGO_BIN_EXE_signpost");
 async fn what_people_type_works_or_is_answered_with_what_is_right() {
     let (cluster, mut broker) = Cluster::with_broker(Settings::default()).await;
 
-    // The list as RocketMQ has it, the topic by its place, a file as Windows saves it.
+    // The address list is in RocketMQ's format, the topic is a positional argument, and the file is UTF-16 from Windows.
     let list = cluster.namesrv().replace("http://", "HTTP://").replace(',', "/; ");
     let variables = [("SIGNPOST_NAMESRV", &*list)];
     let input = cluster.path("input.txt");
@@ -44,7 +44,7 @@ async fn what_people_type_works_or_is_answered_with_what_is_right() {
     let status = signpost("status", &variables).await;
     assert_eq!((status.code, status.stdout.lines().count()), (0, 4), "{status:?}");
 
-    // RocketMQ's port.
+    // The user gives the port of RocketMQ's protocol instead of the HTTP port.
     let remoting = cluster.remoting(1).to_string();
     for line in
         ["route orders", "topic list", "status", "produce orders --count 1 --send-timeout 1s"]

@@ -1,4 +1,4 @@
-//! The `signpost` binary as a person or a script meets it: what it takes, what it says, how it ends.
+//! The `signpost` binary as a person or a script uses it: its arguments, its output and its exit codes.
 
 mod config;
 pub(crate) mod dev;

@@ -24,7 +24,7 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 /// The key under which WebDriver names an element.
 const ELEMENT: &str = "element-6066-11e4-a52e-4f735466cecf";
 
-/// Lists what is wrong with a page, whichever it is.
+/// A script that lists the faults that no page may have.
 const FAULTS: &str = r#"
     const all = (selector) => [...document.querySelectorAll(selector)];
     const root = document.documentElement;
@@ -162,7 +162,7 @@ impl Browser {
         panic!("the keyboard does not reach {text}: {:?}", self.text().await);
     }
 
-    /// Waits until the page says all this. Then checks it on a telephone and on a desktop, and checks that the browser
+    /// Waits until the page says all this. Then checks it at phone and desktop screen sizes, and checks that the browser
     /// has complained of nothing so far.
     pub(super) async fn inspect(&self, name: &str, expected: &[&str]) {
         self.shows(expected).await;
@@ -187,13 +187,13 @@ impl Browser {
         assert!(complaints.is_empty(), "{name}: {complaints:#?}");
     }
 
-    /// Has the system ask for `light` or `dark` pages.
+    /// Emulates a system that prefers `light` or `dark` pages.
     pub(super) async fn set_theme(&self, theme: &str) {
         let features = json!({"features": [{"name": "prefers-color-scheme", "value": theme}]});
         self.devtools("Emulation.setEmulatedMedia", features).await;
     }
 
-    /// Closes it, so that its files can be removed.
+    /// Closes the browser, so that its files can be removed.
     pub(super) async fn quit(self) {
         self.send(Method::DELETE, "", None).await.expect("it closes");
     }

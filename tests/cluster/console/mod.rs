@@ -26,10 +26,10 @@ const ODD_GROUP: &str = "%g|_-";
 struct Scene {
     browser: Browser,
     cluster: Cluster,
-    /// The replica whose console is open. It follows.
+    /// The replica whose console is open. It begins as a follower.
     at: u64,
     broker_a: SocketAddr,
-    /// Speaks for the stock broker with the odd name, and for a consumer.
+    /// Sends the requests of the stock broker with the odd name, and those of a consumer.
     client: Client,
 }
 
@@ -38,7 +38,7 @@ async fn an_operator_sees_and_changes_everything_in_a_browser() {
     if skipped(&[Need::Browser]) {
         return;
     }
-    // An election would lose the alarm, and fail an action. What a busy machine makes replicas warn of is not the subject.
+    // An election would lose the alarm, and fail an action. Warnings that a busy machine causes do not matter here.
     let settings = Settings::default().option("lease-ttl", "600s");
     let settings = settings.option("election-timeout", "3s..4s").allow(" WARN ");
     let mut cluster = Cluster::start_alone(settings).await;
@@ -106,7 +106,7 @@ impl Scene {
         browser.tab_to("Part of the name", "ORD").await;
         self.register_odd("<xss>", 0).await;
         browser.inspect("topics", &[ODD_TOPIC, ODD_BROKER, "Live"]).await;
-        // The refresh has left the focus, and what was typed.
+        // The refresh has kept the focus and the typed text.
         browser.press(&format!("ERS{ENTER}")).await;
         browser.shows(&["orders broker-a, broker-b", " 1 topic", "Live"]).await;
         browser.click("Pause").await;

@@ -20,7 +20,7 @@ async fn a_group_goes_on_where_it_has_stopped_and_its_lag_is_listed() {
     let mq = program::connect(&cluster.namesrv()).await;
     program::topic_with(&mq, "orders", &["a", "b", "c"]).await;
     let target = format!("--timeout 30s --namesrv {}", cluster.namesrv());
-    // This is the group of `produce`, and must not count here.
+    // This variable sets the group of `produce`. `consume` must ignore it.
     let environment = [("SIGNPOST_GROUP", "billing")];
     let run = async |line: &str| signpost(&format!("{line} {target}"), &environment).await;
     let bodies = async |options: &str| {
@@ -146,7 +146,7 @@ async fn a_stopped_produce_says_that_input_is_left() {
     let said = producer.log();
     assert!(said.contains("not tried") && said.contains("the rest of the input is not sent"));
 
-    // A pipe need not end, so that a signal is no failure.
+    // A pipe may never end, so stopping the command by a signal is not a failure.
     std::fs::remove_file(&input).expect("removed");
     assert!(Command::new("mkfifo").arg(&input).status().expect("it runs").success());
     let _open = std::fs::File::options().read(true).write(true).open(&input).expect("opened");

@@ -48,7 +48,7 @@ impl SendLoad {
     }
 
     /// Waits until a group has processed everything, and has stored that. Returns how often it has processed a message
-    /// again. Each look also checks that the stored progress has passed nothing that was not processed.
+    /// again. Each poll also checks that the stored progress has not passed an unprocessed message.
     async fn is_consumed(&self, group: &str, processed: impl Fn() -> Vec<Processed>) -> usize {
         until_within(PATIENCE * 2, "the group has consumed everything", || async {
             let lag = self.nothing_is_skipped(group, &processed).await?;
@@ -86,7 +86,7 @@ impl SendLoad {
     }
 }
 
-/// No message of a queue was processed before the one before it.
+/// Asserts that no message was processed before its predecessor in the queue.
 fn is_in_order(processed: &[Processed]) {
     let mut next = BTreeMap::new();
     for one in processed {
@@ -119,7 +119,7 @@ async fn groups_lose_nothing_whoever_comes_stops_or_is_killed() {
     load.during(async {}).await;
     assert_eq!(load.is_consumed(any.group, || any.processed()).await, 0);
 
-    // With locks that is also so while members stop and start.
+    // In the ordered group, which locks its queues, each message comes once even while members stop and start.
     load.during(async {
         for members in [&mut any, &mut ordered] {
             members.stop_one().await;
@@ -151,7 +151,7 @@ async fn groups_lose_nothing_whoever_comes_stops_or_is_killed() {
     load.during(async {
         cluster.kill(leader);
         broker_b.kill();
-        // Only what it finds skipped counts: one broker cannot answer.
+        // The call fails, because one broker is down. Only its assertion that nothing was skipped matters.
         let _ = load.nothing_is_skipped(any.group, &of_any).await;
         broker_b = cluster.start_broker("broker-b", address, &[]);
         let has_all = || load.nothing_is_skipped(any.group, &of_any);
@@ -201,14 +201,14 @@ async fn members_go_back_to_where_the_new_master_has_other_messages() {
     program::gets(&mut waiting, &["both 0", "both 1"]).await;
     let lost = program::next(&mut waiting).await;
     program::gets(&mut waiting, &["lost 3"]).await;
-    // These have no room, and so pull only when the new log is longer than the old one.
+    // The buffers of these consumers are full, so they next pull when the new log is already longer than the old one.
     let mut full = Vec::new();
     for builder in [member("concurrent"), member("ordered").ordered()] {
         let mut consumer = builder.buffer(1, 1 << 20).start().await.expect("started");
         program::gets(&mut consumer, &["both 0", "both 1", "lost 2"]).await;
         full.push((program::next(&mut consumer).await, consumer));
     }
-    // This one has no room either, so it is its commit that finds the other messages.
+    // This consumer's buffer is full too, so its commit, not a pull, finds that the new master has other messages.
     let mut puller = member("pull").buffer(1, 1 << 20).start_pull().await.expect("started");
     puller.assign(mq.queues(TOPIC).await.expect("queues")).await.expect("assigned");
     for offset in 0..3 {

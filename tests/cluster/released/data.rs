@@ -1,7 +1,7 @@
-//! What the released program has stored opens whole, even if the first starts of this one are killed.
+//! This program opens the released program's data without loss, even if its first starts are killed.
 //!
 //! In `data.tar.gz`, `data` is the directory of a released `signpost dev` whose five processes were killed with -9, and
-//! `answers` holds what they had answered last. `SIGNPOST_ROUNDS` sets how often this is tried.
+//! `answers` holds what they had answered last. `SIGNPOST_ROUNDS` sets how many rounds the test runs.
 
 use std::fs;
 use std::path::Path;
@@ -24,7 +24,7 @@ use crate::support::process::Process;
 const ROUNDS: u64 = 2;
 /// How often each process is started and killed in a round.
 const KILLS: usize = 3;
-/// A process is killed after 2^n ms at most, with n below this. So early and late steps of a start are both met.
+/// A process is killed after 2^n ms at most, with a random n below this. So kills hit early and late steps of a start.
 const LIFE_BITS: usize = 11;
 
 #[tokio::test]
@@ -50,7 +50,7 @@ fn unpack(dir: &Path) {
     assert!(status.expect("tar starts").success());
 }
 
-/// Starts the five processes at the ports that `dev` will use, and kills each at a moment of its own.
+/// Starts the five processes at the ports that `dev` will use, and kills each at a random moment.
 async fn start_and_kill(data: &Path, site: &Site, random: &mut Random) {
     let at = |first_port: u16, number: u16| site.at(first_port + 10 * (number - 1));
     let peers = [1, 2, 3].map(|id| format!("{id}={}", at(7876, id))).join(",");

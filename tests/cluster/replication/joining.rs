@@ -25,7 +25,7 @@ async fn a_former_master_cuts_off_what_nobody_was_told_and_no_consumer_has_seen(
     }
     serves(&client, master.address, TOPIC, &["before"]).await;
     master.kill();
-    // What waits in its socket is gone with it.
+    // Killing the slave discards the data that waits in its socket.
     slave.kill();
     slave.start("");
     led_by(&cluster, slave.address, 1).await;
@@ -63,7 +63,7 @@ async fn a_slave_that_was_away_for_longer_than_the_retention_copies_the_log_anew
     equal_logs(&master.data_dir, &new.data_dir).await;
 }
 
-/// A stop gives up on a name cluster that is slow. A new group would then wait for the master that is still registered.
+/// A broker that stops may fail to unregister at a slow name cluster. A new group would then wait for that old master.
 async fn stop_and_unregister(cluster: &Cluster, master: &mut Member) {
     master.stop().await;
     let broker = BrokerIdentity { cluster: "DefaultCluster".into(), name: NAME.into(), id: 0 };
@@ -100,7 +100,7 @@ async fn an_old_store_may_begin_a_group_and_is_never_cut_as_a_slave() {
     let mut new = Member::prepare(&mut cluster);
     new.start("");
     insist(&client, new.address, send(TOPIC, "", "new")).await;
-    // It registers before it has compared the logs, and leaves the routes long before that lease ends.
+    // The old member registers before it has compared the logs, and must leave the routes long before its lease ends.
     new.process().pause().await;
     empty.start("--lease-ttl 1h");
     let (names, address) = (cluster.client(), empty.address.to_string());

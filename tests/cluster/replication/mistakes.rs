@@ -44,7 +44,7 @@ async fn a_send_back_whose_copies_are_not_confirmed_gets_no_answer() {
     let fields = ExtFields::new().with("offset", sent[0].physical_offset).with("group", "g");
     let back = RemotingCommand::request(request::CONSUMER_SEND_MSG_BACK)
         .with_ext(fields.with("delayLevel", -1));
-    // The first one creates the group and its topic.
+    // The first send-back creates the consumer group and its topic.
     once(&client, master.address, back.clone()).await;
 
     let address = master.address.to_string();

@@ -12,7 +12,7 @@ use crate::support::calls::fetch;
 use crate::support::group::{TOPIC, insist, led_by, send};
 use crate::support::patient::{until, until_seen};
 
-/// Three of the messages of these tests are more, and two are less.
+/// The threshold is more than two messages of these tests, and less than three.
 const OPTIONS: &str = "--slave-reads --slave-reads-behind 25KiB";
 
 /// Sends six messages, and waits until the slave serves the last one.
@@ -51,7 +51,7 @@ async fn only_the_master_tells_of_a_reset(client: &Client, master: SocketAddr, s
 async fn a_consumer_that_is_far_behind_is_sent_to_a_living_slave_and_back() {
     let ((cluster, mut first, second), client) = (pair(OPTIONS).await, client());
     fill(&client, first.address, second.address).await;
-    // The group's default, 1, is the id of the master here.
+    // By default a slow consumer is sent to id 1. Here that member is the master, so 2 is suggested.
     for broker in [first.address, second.address] {
         for (from, id) in [(0, 2), (2, 2), (3, 0), (5, 0)] {
             suggests(&client, broker, from, id).await;

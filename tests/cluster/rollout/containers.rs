@@ -23,12 +23,12 @@ async fn try_exec(engine: &Engine, id: u64, line: &str) -> Result<String, Ended>
     signpost(&engine.local(id, line), &variables).await.result()
 }
 
-/// The same until it succeeds.
+/// Repeats [`try_exec`] until it succeeds.
 async fn exec(engine: &Engine, id: u64, line: &str) -> String {
     until(&format!("`signpost {line}` succeeds"), || try_exec(engine, id, line)).await
 }
 
-/// Changes the members from container 3, until its list of them is as wished. A call that has failed on a busy machine
+/// Repeats a membership change in container 3 until `wished` accepts the members. A call that fails on a busy machine
 /// may have been applied all the same, so its exit code does not count.
 async fn change(engine: &Engine, options: &str, words: &str, wished: impl Fn(&str) -> bool) {
     until(&format!("`cluster {words}` is done"), || async {
@@ -70,7 +70,7 @@ async fn the_compose_file_starts_a_cluster_that_the_images_check_finds_healthy()
 async fn the_manifests_start_a_cluster_that_passes_their_probes() {
     let objects = objects(&read("deploy/kubernetes/signpost.yaml"));
     let set = &object(&objects, "StatefulSet", |_| true)["spec"];
-    // Without either, the first pod would wait for peers that wait for it.
+    // If either setting were missing, the first pod would wait for peers that wait for it.
     assert_eq!(text(&set["podManagementPolicy"]), "Parallel");
     let peers = object(&objects, "Service", |it| it["metadata"]["name"] == set["serviceName"]);
     assert_eq!(peers["spec"]["publishNotReadyAddresses"].as_bool(), Some(true));

@@ -53,7 +53,7 @@ impl NotifySocket {
 #[tokio::test]
 async fn no_start_waits_for_another_machine_and_a_restart_ends_when_the_replica_serves() {
     let cluster = Cluster::prepare(Settings::calm()).await;
-    // As an operator does who goes from one machine to the next.
+    // Start the replicas one by one, like an operator who goes from one machine to the next.
     let mut first = Vec::new();
     for id in cluster.ids() {
         let socket = NotifySocket::launch(&cluster, id, &format!("first-{id}"));
@@ -73,7 +73,7 @@ async fn no_start_waits_for_another_machine_and_a_restart_ends_when_the_replica_
     assert_eq!(again.until_told(READY).await, "STATUS=ready");
     cluster.get(3, "/v1/kv/test/missed?consistency=local").await.ok();
 
-    // Without a quorum it serves what it has.
+    // Without a quorum a replica is ready too, and serves local reads.
     cluster.kill_all();
     let alone = NotifySocket::launch(&cluster, 1, "alone");
     assert_eq!(alone.until_told(READY).await, "STATUS=ready");

@@ -49,8 +49,8 @@ fn names<'a>(lines: impl Iterator<Item = &'a str>) -> BTreeSet<String> {
     words.filter(is_ours).map(str::to_owned).collect()
 }
 
-/// The metrics of a replica and a broker. Those with labels appear only when something has happened, so everything
-/// happens once.
+/// The metrics of a replica and a broker. A metric with labels appears only after its first event, so this function
+/// causes each kind of event once.
 async fn served() -> String {
     let mut cluster = Cluster::start(Settings::calm()).await;
     let metrics = cluster.port();

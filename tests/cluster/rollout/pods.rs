@@ -118,7 +118,7 @@ pub(super) fn of_compose(file: &Yaml) -> BTreeMap<u64, Container> {
     (1..).zip(file["services"].as_hash().expect("services").iter().map(container)).collect()
 }
 
-/// This machine, in the place of a container engine.
+/// Stands in for a container engine: runs containers as processes on this machine.
 pub(super) struct Engine {
     running: BTreeMap<u64, Process>,
     containers: BTreeMap<u64, Container>,
@@ -181,7 +181,7 @@ impl Engine {
         variables
     }
 
-    /// What stands for the peers' addresses and the paths in this text of a container.
+    /// Replaces the peers' addresses and the volumes' paths in a container's argument or variable by local ones.
     pub(super) fn local(&self, id: u64, text: &str) -> String {
         let mut text = text.to_owned();
         for (host, plan) in &self.addresses {

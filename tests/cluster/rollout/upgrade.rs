@@ -102,8 +102,8 @@ async fn the_former_program_stops_once_the_upgrade_is_finished() {
     cluster.command(1, "finish-upgrade").await.expect("all run this release");
     cluster.client().put_kv("after", "key", "value", None).await.expect("a write");
 
-    // The former program accepts the new version itself. What it cannot read is each later entry, and a snapshot with
-    // credentials. Either is on its own disk, or a leader sends it.
+    // The former program accepts the new version itself. It cannot read any later entry, nor a snapshot with
+    // credentials. Each case is tested twice: the data is on the replica's own disk, or a leader sends it.
     for (newcomer, unreadable) in [(4, "does not know"), (5, "snapshot")] {
         cluster.note_committed().await;
         if newcomer == 5 {
@@ -172,7 +172,7 @@ async fn stops_unserved(cluster: &Cluster, id: u64, unreadable: &str) {
 }
 
 const NAMESPACE: &str = "upgrade";
-/// Between two calls of one task. It leaves the replicas time to start.
+/// The pause between two calls of one task. It leaves the replicas time to start.
 const PAUSE: Duration = Duration::from_millis(5);
 
 /// An upgrade under load: clients with the library's default deadlines keep calling while replicas are replaced.
@@ -182,7 +182,7 @@ struct Upgrade {
     writes: Load<()>,
     reads: Load<Call>,
     registrations: Load<Option<u64>>,
-    /// Whether a single replica has answered.
+    /// Reads that each go to one replica. The result says whether that replica has answered.
     direct_reads: Load<bool>,
     /// From each kill of a leader until there was another one.
     failovers: Vec<Range<Instant>>,
@@ -234,7 +234,7 @@ impl Upgrade {
         }
     }
 
-    /// Ends it. No read may have failed outside a failover, and every replica must have every acknowledged write.
+    /// Stops the load. No read may have failed outside a failover, and every replica must have every acknowledged write.
     async fn judge(self, cluster: &Cluster) {
         self.writes.stop().await;
         let reads = self.reads.stop().await;
@@ -282,7 +282,7 @@ async fn read(client: Client, key: String) -> Call {
     (lasted, answer.err().map(|error| error.to_string()))
 }
 
-/// The same at one replica, which may be down or say that it cannot answer, but never that there is no such key.
+/// Like [`read`], at one replica, which may be down or say that it cannot answer, but never that there is no such key.
 async fn read_at(replica: SocketAddr, key: String) -> bool {
     let answer = http::get(replica, &format!("/v1/kv/{NAMESPACE}/{key}")).await;
     let answer = answer.ok().filter(|answer| answer.status < 500);
