@@ -19,7 +19,7 @@ use crate::support::stock::clients::{Clients, Heard, PairOptions};
 use crate::support::stock::mqadmin::Mqadmin;
 use crate::support::stock::{CLUSTER, Version, start_cluster};
 
-/// Each has one send under way at most.
+/// Each sender has at most one send in flight.
 const SENDERS: usize = 2;
 
 /// A cluster that can be a controller.
@@ -97,7 +97,7 @@ async fn a_stock_pair_changes_its_master_and_a_kill_loses_nothing() {
         let again = began.elapsed();
         eprintln!("{cause}: elected after {took:.2?}, two copies again after {again:.1?}");
 
-        // A stock master that lives acknowledges the sends under way when its slave disconnects (docs/GROUPS.md).
+        // A live stock master acknowledges the sends in flight when its slave disconnects (docs/GROUPS.md).
         let may_be_lost = if cause == "gone" { 0 } else { SENDERS };
         let expected = &acknowledged(&clients.heard()) - &lost;
         let has_them = || async {

@@ -1,6 +1,6 @@
-//! A stock broker that is killed leaves every replica's routes at once, for its connections break;
-//! one that is frozen leaves when its lease has ended, and comes back; and what happens to a replica,
-//! or the wire to it, takes nobody away.
+//! A stock broker that is killed leaves every replica's routes at once, because its connections break.
+//! One that is frozen leaves when its lease has ended, and comes back. A failure of a replica,
+//! or of the network path to it, removes no broker.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ const TTL: Duration = Duration::from_secs(25);
 const SCAN_INTERVAL: Duration = Duration::from_secs(1);
 /// Brokers register this often.
 const REPEAT: Duration = Duration::from_secs(10);
-/// For one commit, and for a machine with much to do.
+/// The time allowed for one commit on a busy machine.
 const COMMIT_MAX: Duration = Duration::from_secs(1);
 
 /// Elections are slow, because a new leader would give the frozen broker its full ttl again.
@@ -47,7 +47,7 @@ async fn dead_brokers_leave_and_live_ones_stay() {
     cluster.note_committed().await;
     let steady_stays = Watch::start(&servers, "steady", &of([&steady]));
 
-    // A replica is down, as it may be.
+    // A killed broker must also leave while one replica is down.
     let down = cluster.follower().await;
     cluster.kill(down);
     let up: Vec<_> = cluster.up().into_iter().map(|id| cluster.remoting(id)).collect();
@@ -63,7 +63,7 @@ async fn dead_brokers_leave_and_live_ones_stay() {
     let left = (TTL + 2 * SCAN_INTERVAL + COMMIT_MAX).saturating_sub(at.elapsed());
     shown(&servers, "frozen", &Brokers::new(), left).await;
     let lasted = at.elapsed();
-    // It had registered within the last ten seconds before.
+    // The broker's last registration was at most ten seconds before it was frozen.
     assert!(lasted >= TTL - REPEAT - COMMIT_MAX, "a lease ended early, after {lasted:?}");
     frozen.process().resume();
     shown(&servers, "frozen", &of([&frozen]), REPEAT + 2 * COMMIT_MAX).await;
@@ -76,8 +76,8 @@ async fn dead_brokers_leave_and_live_ones_stay() {
     steady_stays.stop().await;
 }
 
-/// One is killed and comes back, the other is stopped and comes back. The leader stays: another one
-/// would begin every lease anew.
+/// One follower is killed and comes back, the other is stopped and comes back. The leader stays, because a new one
+/// would give every lease its full ttl again.
 async fn followers_come_and_go(cluster: &Cluster) {
     let (_, followers) = cluster.roles().await;
     cluster.kill(followers[0]);
@@ -87,8 +87,8 @@ async fn followers_come_and_go(cluster: &Cluster) {
     cluster.converged().await;
 }
 
-/// Stock brokers, 4.9.7 and 5.5.0, that know one address before all replicas. They stay in the routes while they
-/// live, though that load balancer closes all their connections. They leave when they are killed, stopped or frozen,
+/// Stock brokers, 4.9.7 and 5.5.0, reach the replicas through one load balancer. They stay in the routes while they
+/// live, though the load balancer closes all their connections. They leave when they are killed, stopped or frozen,
 /// also while a replica is down. The same for scripted brokers, and quicker: `tests/cluster/when_brokers_leave.rs`.
 #[tokio::test]
 async fn behind_a_load_balancer_brokers_leave_when_they_are_gone_and_only_then() {

@@ -18,7 +18,7 @@ use crate::support::stock::{Version, list, start_cluster};
 
 const TTL: Duration = Duration::from_secs(25);
 const TOPIC: &str = "orders";
-/// Between two deaths of leaders.
+/// The time between two kills of a leader.
 const KILL_INTERVAL: Duration = Duration::from_secs(10);
 const QUORUM_LOST: Duration = Duration::from_secs(8);
 /// Messages a second, of each producer.
@@ -30,7 +30,7 @@ async fn no_send_fails_and_no_live_broker_leaves() {
     let settings = Settings::ttl(TTL).scan_every(Duration::from_secs(1));
     let Some(mut cluster) = start_cluster(settings).await else { return };
     let servers = cluster.name_servers();
-    // The slave and the older clients are given no name servers, only where to ask for them.
+    // The slave and the older clients are given no name servers, only the URL of an address server.
     let address_server = format!("http://{}", cluster.http(1));
     let slave = Broker::prepare(&mut cluster, Version::Five, "broker-5", 1);
     let mut slave = slave.with_name_servers(address_server.clone());
@@ -59,8 +59,8 @@ async fn no_send_fails_and_no_live_broker_leaves() {
     for clients in [&mut new, &mut old] {
         clients.start_load(RATE, SENDERS).await;
     }
-    // A client that has no route yet tries one name server only: its own rule, which would let its
-    // first send fail with any name server that dies at that moment.
+    // A client that has no route yet tries one name server only. Its first send would fail if that
+    // server died at that moment, as it would with a stock name server.
     until_true("both send", || [&new, &old].iter().all(|of| of.heard().sent.len() >= RATE)).await;
     leaders_die(&cluster).await;
     for id in cluster.ids() {
@@ -87,7 +87,7 @@ async fn no_send_fails_and_no_live_broker_leaves() {
     shown(&servers, TOPIC, &of([&five, &slave]), PATIENCE).await;
 }
 
-/// A topic that is created and deleted through the name cluster is so on stock brokers, too.
+/// A topic that is created and deleted through the name cluster is created and deleted on stock brokers, too.
 async fn topic_changes_reach(cluster: &Cluster, client: &Client, brokers: [&Broker; 2]) {
     for broker in brokers {
         cluster.until_routed(&broker.name, true).await;
@@ -117,7 +117,7 @@ async fn leaders_die(cluster: &Cluster) {
     }
 }
 
-/// One is left, which goes on answering.
+/// Kills two replicas. The last one must go on answering.
 async fn quorum_is_lost(cluster: &Cluster, watch: &Watch) {
     let (leader, [other, left]) = cluster.roles().await;
     cluster.kill(leader);
@@ -131,7 +131,7 @@ async fn quorum_is_lost(cluster: &Cluster, watch: &Watch) {
     cluster.start_all().await;
 }
 
-/// Those that are up answer in the same bytes.
+/// Waits until the running replicas answer with the same bytes.
 async fn survivors_agree(cluster: &Cluster) {
     let path = format!("/v1/routes/{TOPIC}?consistency=local");
     cluster.same_everywhere(&path, |seen| seen.status == 200).await;

@@ -12,7 +12,7 @@
 //!
 //! | file | shows |
 //! | --- | --- |
-//! | [`differential`] | a random sequence of requests is answered as by a stock name server, but for a written list |
+//! | [`differential`] | a random sequence of requests is answered as by a stock name server, except for listed cases |
 //! | [`controller`] | a pair in controller mode changes its master; requests and `mqadmin` are answered as by a stock controller |
 //! | [`replication`] | the embedded broker and a stock one are each other's master and slave, and their logs are equal |
 //! | [`promotion`] | a slave that comes back as master takes the master's place at one index |
@@ -49,7 +49,7 @@ mod topic_changes;
 use signpost_testkit::{assert_contains, needs};
 use support::stock::Version;
 
-/// The jars are there, and our classes compile against both versions. By itself it fetches them.
+/// Our Java classes compile against both versions. Run this test alone to fetch the jars.
 #[tokio::test]
 async fn stock_parts_are_fetched_and_our_classes_compile() {
     if needs::skipped(needs::STOCK) {

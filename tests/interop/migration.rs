@@ -31,7 +31,7 @@ const ODD: &str = "a\"b\\c/d\u{1}\u{b}e";
 /// Messages a second, of each producer.
 const RATE: usize = 50;
 const VERSIONS: [Version; 2] = [Version::Five, Version::Four];
-/// For a step of the guide. Brokers register every 10 s here.
+/// How long a step of the guide may take. Brokers register every 10 s here.
 const STEP_WITHIN: Duration = Duration::from_secs(90);
 
 #[tokio::test]
@@ -62,7 +62,7 @@ async fn an_installation_under_load_moves_in_and_back_and_loses_nothing() {
     for (broker, topic) in [(&five, TOPIC), (&four, TOPIC), (&five, "ledger")] {
         broker.create_topic(topic, 4).await;
     }
-    // Each by itself, because the two releases answer in other bytes.
+    // Each name server is checked separately, because the two releases answer with different bytes.
     for address in addresses {
         shown(&[address], TOPIC, &of([&five, &four]), PATIENCE).await;
     }
@@ -105,7 +105,7 @@ async fn an_installation_under_load_moves_in_and_back_and_loses_nothing() {
     cluster.directory("back-4/namesrv");
     cluster.migrate(&format!("kv-back {namespaces} --out {}", file.display())).await.ok();
     let _name_servers = start_name_servers(addresses, &homes).await;
-    // One has read the file, and the other is empty.
+    // One name server has read the file, and the other is empty.
     let copied = cluster.migrate(&format!("kv-back {namespaces} --to {old}")).await;
     copied.says(&["Values written: 3."]);
     point(&mut mqadmin, &five, &both).await;
@@ -132,7 +132,7 @@ fn kv_file(home: &Path) -> PathBuf {
     home.join("namesrv/kvConfig.json")
 }
 
-/// Gives a broker that runs other name servers.
+/// Changes the name servers of a running broker.
 async fn point(mqadmin: &mut Mqadmin, broker: &Broker, name_servers: &str) {
     let address = broker.address.to_string();
     let words = ["updateBrokerConfig", "-b", &address, "-k", "namesrvAddr", "-v", name_servers];

@@ -36,10 +36,10 @@ async fn a_promoted_slave_takes_the_masters_place_at_one_index() {
     slave.run().await;
     shown(&cluster, &[&slave]).await;
 
-    // The end of the old one is the end of no registration that counts.
+    // Killing the old master must not remove the new master's registration.
     let watch = Watch::start(&cluster.name_servers(), NAME, &of([&slave]));
     master.kill();
-    // Each look takes 20 ms at least: this is well beyond the grace for closed connections.
+    // Each poll takes at least 20 ms, so 150 polls last well beyond the grace period for closed connections.
     let is_enough = || cluster.name_servers().iter().all(|at| watch.answers_of(*at) >= 150);
     until_true("routes are looked at for a while", is_enough).await;
     watch.stop().await;
@@ -68,7 +68,7 @@ fn addresses(route: &Value) -> BTreeMap<i64, String> {
 /// By index: what the replicas showed since the change at that index. Equal indices, equal answers.
 type States = BTreeMap<u64, BTreeMap<i64, String>>;
 
-/// Notes every change that a replica shows, by waiting reads.
+/// Records every change that a replica shows, by long polling.
 async fn read(replica: SocketAddr, states: Arc<Mutex<States>>) {
     let local = format!("/v1/routes/{NAME}?consistency=local");
     let mut path = local.clone();

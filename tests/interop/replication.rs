@@ -81,7 +81,7 @@ fn row<'t>(printed: &'t str, first: &str) -> Vec<&'t str> {
 }
 
 /// Waits until `mqadmin` prints the same end of the log and the same epochs for a master and its slave, which is in
-/// sync. So a stock broker is the measure for ours, in either role. Returns what `haStatus` prints for the slave.
+/// sync. So a stock broker is the reference for ours, in either role. Returns what `haStatus` prints for the slave.
 async fn mqadmin_agrees(
     tool: &mut Mqadmin,
     master: SocketAddr,
@@ -122,7 +122,7 @@ async fn logs_are_equal_after_each_has_been_the_master_and_has_cut_its_tail() {
     cluster.finish_upgrade().await;
     let mut stock = Broker::prepare(&mut cluster, Version::Five, NAME, 1)
         .with_controllers(&cluster.name_servers())
-        // It keeps a frozen slave in the set for as long as the test needs, and its slave reports without a pause of 5 s.
+        // As master it keeps a frozen slave in sync for as long as the test needs. As slave it reports without a 5 s pause.
         .with("haMaxTimeSlaveNotCatchup", 100_000)
         .with("haSendHeartbeatInterval", 500);
     let stock_store = cluster.path(&format!("brokers/{NAME}-1/store"));

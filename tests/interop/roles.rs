@@ -24,8 +24,8 @@ const MEMBERS: u64 = 3;
 
 /// One place in a group: a process, or none.
 struct Slot {
-    /// Where each of its processes listens, and registers a name; None: somewhere else each time, and they
-    /// register that address.
+    /// The address at which each of its processes listens; they then register a host name. With `None`, each process
+    /// listens at a new address, and registers that address.
     at: Option<SocketAddr>,
     process: Option<(ScriptedBroker, u64)>,
 }
@@ -33,7 +33,7 @@ struct Slot {
 struct RoleGroup {
     name: String,
     members: Vec<Slot>,
-    /// What a stock name server knows of it.
+    /// The addresses by broker id that a stock name server would list for this group.
     addresses: BTreeMap<u64, String>,
     history: Vec<String>,
 }
@@ -60,7 +60,7 @@ impl RoleGroup {
             }
         };
         // An address has one id, and an id one address: the latest registration's. A process that has ended or
-        // unregistered takes what it still holds.
+        // unregistered loses the id that it still holds.
         self.addresses.retain(|_, address| *address != running.address);
         let id = match step {
             "master" => 0,

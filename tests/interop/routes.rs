@@ -61,8 +61,8 @@ pub(crate) async fn shown(
     .await;
 }
 
-/// Asks each of some name servers for a topic, all the time: every answer must show all of some
-/// brokers. No answer is no fault; stock clients ask another one then.
+/// Polls name servers for the route of a topic. Every answer must show all the expected
+/// brokers. A missing answer is allowed, because stock clients then ask another server.
 pub(crate) struct Watch {
     /// Yields the reason of each call that had no answer, or was refused.
     load: Load<Option<String>>,
@@ -92,7 +92,7 @@ impl Watch {
         self.answers.lock()[&server]
     }
 
-    /// Ends it. It panics if an answer has lacked a broker, or a name server has never answered.
+    /// Stops polling. Panics if an answer has lacked a broker, or a name server has never answered.
     pub(crate) async fn stop(self) {
         let failed: Vec<String> = self.load.stop().await.into_iter().flatten().collect();
         let (answers, reasons) = (self.answers.lock(), BTreeSet::from_iter(&failed));

@@ -43,7 +43,7 @@ async fn brokers_register_under_their_own_names_and_no_other() {
     let both = of([&five, &four]);
     shown(&servers, TOPIC, &both, SHOWN_WITHIN).await;
     let watch = Watch::start(&servers, TOPIC, &both);
-    // A client that has no route yet tries one name server only, so none may die before their first sends.
+    // A client that has no route yet tries one name server only, so no replica may die before the first sends.
     let mut traffic = sending(&cluster, ["new", "old"], None).await;
     for clients in &mut traffic {
         clients.start_load(20, 1).await;
@@ -67,7 +67,7 @@ async fn brokers_register_under_their_own_names_and_no_other() {
     let leader = cluster.kill_leader().await;
     cluster.leader().await;
 
-    // Each with the proof of the other one's name.
+    // Two more brokers each claim one name, with the proof of the other name.
     let mut as_four = signing(Broker::prepare(&mut cluster, Version::Five, "false-four", 0), &key);
     let as_five = Broker::prepare(&mut cluster, Version::Four, "false-five", 0);
     let mut as_five = as_five.with_java_options(with_certificate);
@@ -154,7 +154,7 @@ async fn sending(
     tokio::join!(start(Version::Five, new), start(Version::Four, old)).into()
 }
 
-/// Closes the cluster for anonymous readers. Clients that sign still find their routes.
+/// Forbids anonymous reads. Clients that sign still find their routes.
 async fn signed_reads_pass_where_anonymous_ones_do_not(cluster: &Cluster) {
     let key = cluster.mint("reader.key", "add reader --role reader --mint signing-key").await;
     cluster.access("mode enforced --anonymous-reads off --force").await.ok();

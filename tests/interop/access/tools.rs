@@ -1,4 +1,4 @@
-//! `mqadmin` signs with whatever stands in its `tools.yml`, and shows the certificate that its JVM is given.
+//! `mqadmin` signs with the key in its `tools.yml`, and shows the certificate that its JVM is given.
 
 use std::fs;
 use std::path::Path;
@@ -10,7 +10,7 @@ use crate::support::security::Certificates;
 use crate::support::stock::Version;
 use crate::support::stock::mqadmin::Mqadmin;
 
-/// Its key as RocketMQ ships it. Everybody knows it.
+/// The key in the `tools.yml` that RocketMQ ships. Everybody knows it.
 const SHIPPED: [&str; 2] = ["rocketmq2", "12345678"];
 /// An administrator's key from before there was access control.
 const OWN: [&str; 2] = ["operator", "not-a-real-secret"];
@@ -68,8 +68,8 @@ enum May {
     Write,
 }
 
-/// Java clients of both versions on a port that speaks TLS alone. `mqadmin` stands for all of them: it connects as
-/// producers and consumers do, and also writes to name servers, so that one sees who it is taken for.
+/// Java clients of both versions on a port that speaks only TLS. `mqadmin` stands for all of them: it connects as
+/// producers and consumers do, and it also writes to name servers, which shows how it was identified.
 #[tokio::test]
 async fn clients_are_known_by_the_certificates_that_they_show() {
     let settings = Settings::default().option("remoting-tls", "tls");
@@ -88,7 +88,7 @@ async fn clients_are_known_by_the_certificates_that_they_show() {
         ("tls-alone", tls(), May::Read),
         ("verified", showing(&own, &trusted), May::Write),
         ("foreign", showing(&foreign.dir("client admin"), &trusted), May::Read),
-        // Java clients go on in plain text then.
+        // If its certificate files are missing, a Java client falls back to plain text.
         ("missing", showing(&own.join("none"), &trusted), May::Nothing),
     ] {
         let of = |version| call(&cluster, version, name, &options, may);

@@ -30,10 +30,10 @@ const GROUPS: [&str; 2] = ["concurrent", "ordered"];
 const IN_PROCESS: [&str; 3] = ["rust-1", "rust-2", "rust-3"];
 /// The pause between two messages of a queue.
 const PAUSE: Duration = Duration::from_millis(100);
-/// After this long the broker forgets a silent member and its locks, instead of 120 s and 60 s. It may not be shorter,
-/// because consumers trust a lock for as long.
+/// After this long the broker forgets a silent member and its locks, instead of 120 s and 60 s. It must not be shorter,
+/// because consumers trust a lock for this long.
 const FORGOTTEN_MS: u32 = 30_000;
-/// How often a stock consumer shares the queues out anew, unless it is told otherwise.
+/// The default interval between two rebalances of a stock consumer.
 const ONE_REBALANCE: Duration = Duration::from_secs(20);
 
 struct Stage<'a> {
@@ -147,7 +147,7 @@ impl Stage<'_> {
             self.shared_with(journal, &["java-3"]).await;
         }
 
-        // They wake with messages in their buffers, and with locks and progress that are out of date.
+        // The frozen members resume with messages in their buffers, and with locks and progress that are out of date.
         frozen.resume();
         commands.iter_mut().for_each(Process::resume);
         for journal in journals {
@@ -184,7 +184,7 @@ async fn a_stock_broker_5_on_the_name_cluster_serves_the_program_and_mixed_group
     }
 }
 
-/// The name of `signpost consume`, whose lines have none.
+/// The member name used for `signpost consume`, whose lines name no member.
 const COMMAND: &str = "command";
 
 fn open(path: &Path) -> File {
@@ -213,7 +213,7 @@ impl Journal {
         Self { group, file: open(&dir.join(group)), unread: Vec::new(), members: BTreeMap::new() }
     }
 
-    /// Reads the new lines. In the ordered group, no message may come before the one before it.
+    /// Reads the new lines. In the ordered group, no message may come before its predecessor in the queue.
     fn read(&mut self) {
         self.file.read_to_end(&mut self.unread).expect("read");
         let whole = self.unread.iter().rposition(|byte| *byte == b'\n').map_or(0, |at| at + 1);

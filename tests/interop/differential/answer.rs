@@ -1,4 +1,4 @@
-//! Answers in a form in which two name servers' can be compared.
+//! Normalizes answers, so that those of two name servers can be compared.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use itertools::Itertools as _;
 use serde_json::Value;
 use signpost_remoting::{HeaderKind, RemotingCommand};
 
-/// What a name server said, without what means nothing: the order of lists, the order of fields,
+/// A name server's answer without the details that do not matter: the order of lists, the order of fields,
 /// and who wrote it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Answer {
@@ -22,7 +22,7 @@ pub(crate) struct Answer {
 pub(crate) struct Body {
     /// Null if there is no body, and a string if it is no JSON.
     pub(crate) value: Value,
-    /// Any JSON reader takes it, for no key is bare.
+    /// Whether the body is standard JSON, with all keys in quotes.
     is_strict: bool,
 }
 
@@ -44,13 +44,13 @@ impl Answer {
         self.body.value.get(name)
     }
 
-    /// Whether an answer to 901 has this address.
+    /// Whether an answer to `GET_BROKER_MEMBER_GROUP` has this address.
     pub(crate) fn lists(&self, address: &str) -> bool {
         let table = self.body.value["brokerMemberGroup"]["brokerAddrs"].as_object();
         table.is_some_and(|table| table.values().any(|listed| listed.as_str() == Some(address)))
     }
 
-    /// Takes a field out of its body; says whether it was there.
+    /// Removes a field from the body. Returns its value if it was there.
     pub(crate) fn take(&mut self, name: &str) -> Option<Value> {
         self.body.value.as_object_mut()?.remove(name)
     }
@@ -70,7 +70,7 @@ impl Body {
     }
 }
 
-/// Lists in one order: those of a name server have none.
+/// Sorts all lists, because the lists in a name server's answers have no defined order.
 fn sorted(value: Value) -> Value {
     match value {
         Value::Array(list) => {

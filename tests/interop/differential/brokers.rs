@@ -20,7 +20,7 @@ pub(crate) struct Group {
     pub(crate) topics: BTreeMap<String, TopicConfig>,
     pub(crate) mappings: BTreeMap<String, TopicQueueMappingInfo>,
     pub(crate) data_version: DataVersion,
-    /// Topics that it had.
+    /// Topics that the group has dropped.
     pub(crate) former: BTreeMap<String, TopicConfig>,
     /// Topics whose rows operators have changed since the group registered them. A registration
     /// that changes another topic undoes that at a stock name server only (`WIPED_STAYS`), so these
@@ -29,7 +29,7 @@ pub(crate) struct Group {
     pub(crate) members: Vec<ScriptedMember>,
 }
 
-/// How a group's brokers speak.
+/// The protocol version and options with which a group's brokers register.
 #[derive(Clone, Default)]
 pub(crate) struct Kind {
     pub(crate) version: i32,
@@ -47,7 +47,7 @@ pub(crate) struct ScriptedMember {
     pub(crate) address: String,
     /// Its connections, while it is up.
     pub(crate) wire: Option<Client>,
-    /// Its port, as long as its process lives. It is this host's: the replica dials whoever connects.
+    /// Its port, as long as its process lives. It is on this host, because a replica dials the host that connects to it.
     pub(crate) port: Option<TcpListener>,
     /// What it registered last.
     pub(crate) stored: DataVersion,
@@ -71,7 +71,7 @@ impl Kind {
     }
 }
 
-/// Every broker says the same of a topic's flag: which one a name server goes by is left open.
+/// All brokers register the same flag for a topic, because it is undefined which broker's flag a name server uses.
 pub(crate) fn flag_of(number: u64) -> i32 {
     (number % 4) as i32
 }
@@ -93,7 +93,7 @@ pub(crate) fn some_config(random: &mut Random, flag: i32) -> TopicConfig {
     }
 }
 
-/// The same topic, certainly changed.
+/// A configuration that is certain to differ from this one.
 pub(crate) fn changed(config: &TopicConfig) -> TopicConfig {
     let read_queue_nums = config.read_queue_nums % 999 + 1;
     TopicConfig { read_queue_nums, ..config.clone() }
@@ -127,7 +127,7 @@ impl Group {
         group
     }
 
-    /// Nobody else has queues of it.
+    /// Adds a static topic of which no other group has queues.
     fn own_static_topic(&mut self, random: &mut Random) {
         let topic = format!("S-{}", self.name);
         let info = TopicQueueMappingInfo {
@@ -192,7 +192,7 @@ impl Group {
         self.touched.extend(self.topics.keys().cloned());
     }
 
-    /// Changes what operators have changed.
+    /// Changes each topic in `touched`, and clears that set.
     pub(crate) fn change_touched(&mut self) {
         let touched = std::mem::take(&mut self.touched);
         for topic in &touched {
@@ -205,12 +205,12 @@ impl Group {
         }
     }
 
-    /// 103 with all that the group has.
+    /// A `REGISTER_BROKER` request with all topics of the group.
     pub(crate) fn registration(&self, at: usize) -> RemotingCommand {
         self.registration_of(at, self.topics.clone(), self.data_version)
     }
 
-    /// 103 with these topics.
+    /// A `REGISTER_BROKER` request with these topics.
     pub(crate) fn registration_of(
         &self,
         at: usize,
@@ -243,7 +243,7 @@ impl Group {
         self.request(request::REGISTER_BROKER).with_ext(header.to_ext()).with_body(body)
     }
 
-    /// A request whose fields say which member sends it: 104, 322 or 904.
+    /// A request whose fields say which member sends it: `UNREGISTER_BROKER`, `QUERY_DATA_VERSION` or `BROKER_HEARTBEAT`.
     pub(crate) fn request_of(&self, at: usize, code: i32) -> RemotingCommand {
         let header = BrokerIdentityHeader {
             broker_name: self.name.to_owned(),

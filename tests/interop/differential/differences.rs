@@ -1,10 +1,10 @@
 //! Where answers differ from a stock name server's on purpose. Everything else must be equal.
 //!
-//! Differences of an answer alone are taken out of both answers. Those of the tables would make
-//! everything after them differ: each is shown in a scene of its own, which then brings both tables
-//! to the same state again, and the sequence goes around them otherwise.
+//! A difference that affects only one answer is removed from both answers. A difference in the tables would make
+//! all later answers differ. So each of those is shown in a scene of its own, which then brings both tables
+//! to the same state again. The other steps of the sequence avoid them.
 //!
-//! "Promise", "claim" and "Registrations" are of docs/GUARANTEES.md.
+//! "Promise", "claim" and "Registrations" refer to docs/GUARANTEES.md.
 
 use serde_json::Value;
 use signpost_remoting::body::STANDARD_JSON_VERSION;
@@ -12,8 +12,8 @@ use signpost_remoting::{HeaderKind, RemotingCommand, request, response};
 
 use super::answer::Answer;
 
-/// Takes a difference out of two answers, if this is all that they differ in. Says whether there was
-/// anything to take out.
+/// Given a request, our answer and the stock answer, removes one intended difference from the answers. Returns whether
+/// that difference was there.
 type TakeOut = fn(&RemotingCommand, &mut Answer, &mut Answer) -> bool;
 
 pub(crate) struct Difference {
@@ -158,39 +158,39 @@ pub(crate) const INTENDED: &[Difference] = &[
     CUT_IS_NO_END,
 ];
 
-/// 216, and then the very same registration.
+/// `DELETE_TOPIC_IN_NAMESRV`, and then the very same registration.
 pub(crate) const DELETED_STAYS: Difference = Difference::scene(
     "a deleted topic does not come back with the next repeat of a registration",
     "registrations are compared with the last registered content, not with the tables \
      (Registrations)",
 );
 
-/// 205, and then a registration that changes another topic.
+/// `WIPE_WRITE_PERM_OF_BROKER`, and then a registration that changes another topic.
 pub(crate) const WIPED_STAYS: Difference = Difference::scene(
     "a wiped permission does not come back when another topic of the broker changes",
     "only topics that the broker changed are applied (Registrations)",
 );
 
-/// A data version that was before the one that is registered.
+/// A registration with a data version that is older than the registered one.
 pub(crate) const OLDER_IS_LATE: Difference = Difference::scene(
     "an older data version of the same epoch changes nothing",
     "it is a late duplicate; a stock name server goes back to it (Registrations, claim 5)",
 );
 
-/// The one-topic first registration.
+/// A first registration with only one topic, which is refused.
 pub(crate) const NEVER_HALF_VISIBLE: Difference = Difference::scene(
     "a registration that is refused leaves nothing behind",
     "a stock name server shows the broker, without an address, in 106 (promise 1)",
 );
 
-/// 104 on another connection.
+/// `UNREGISTER_BROKER` on another connection than the one that registered.
 pub(crate) const LATE_UNREGISTER: Difference = Difference::scene(
     "an unregistration takes away only what its own connection registered",
     "a late one of a former process would take a live broker away (apache/rocketmq#11043, \
      promise 3)",
 );
 
-/// 217 for a known and an unknown broker.
+/// `REGISTER_TOPIC_IN_NAMESRV` for a known and an unknown broker.
 pub(crate) const ALL_OR_NOTHING: Difference = Difference::scene(
     "a topic is made on all brokers that a request names, or on none",
     "a stock name server stops at the first that it does not know (claim 1)",
@@ -219,7 +219,7 @@ fn clear_remarks(ours: &mut Answer, stock: &mut Answer) -> bool {
     ours.remark.take().is_some() | stock.remark.take().is_some()
 }
 
-/// Nothing in them can be compared.
+/// Makes the two answers equal, for cases in which nothing in them can be compared.
 fn same(ours: &mut Answer, stock: &mut Answer) -> bool {
     stock.clone_from(ours);
     true

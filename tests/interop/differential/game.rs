@@ -14,19 +14,19 @@ use super::differences::Difference;
 use super::sides::Sides;
 use crate::support::calls::client;
 
-/// So few brokers may be down at a time that nobody takes it for a cut network.
+/// How many brokers may be down at a time: too few to trigger the mass-expiry brake.
 const DOWN_MAX: usize = 3;
 
 pub(crate) struct Game {
     pub(crate) sides: Sides,
     pub(crate) random: Random,
     groups: Vec<Group>,
-    /// What operators and clients use.
+    /// Sends the requests of operators and clients.
     tool: Client,
 }
 
 impl Game {
-    /// All groups up.
+    /// Starts and registers every member of every group.
     pub(crate) async fn begin(sides: Sides, mut random: Random) -> Self {
         let mut game = Self { sides, groups: groups(&mut random), random, tool: client() };
         for group in 0..game.groups.len() {
@@ -37,7 +37,7 @@ impl Game {
         game
     }
 
-    /// A group, and one of the members that `which` names.
+    /// Picks one of the members that `which` selects in any group. Returns the index of the group and of the member.
     fn some<I: IntoIterator<Item = usize>>(
         &mut self,
         which: fn(&Group) -> I,
@@ -55,13 +55,13 @@ impl Game {
         self.sides.ask(wire, request).await
     }
 
-    /// The same one-way.
+    /// Sends a one-way request on a member's connection.
     async fn tell(&mut self, group: usize, at: usize, request: RemotingCommand) {
         let wire = self.groups[group].members[at].wire.as_ref().expect("it is up");
         self.sides.tell(wire, request).await;
     }
 
-    /// Registers all that a member has, and expects it to be taken.
+    /// Registers a member with all its topics, and expects success.
     async fn register(&mut self, group: usize, at: usize) {
         if self.groups[group].contributor() == Some(at)
             && self.groups[group].members[at].stored != self.groups[group].data_version
@@ -78,7 +78,7 @@ impl Game {
         self.groups[group].members[at].stored = self.groups[group].data_version;
     }
 
-    /// The others learn what the contributor has changed. Then both name servers must show the same group.
+    /// The other members register what the contributor has changed. Then both name servers must show the same group.
     async fn sync(&mut self, group: usize, but: usize) {
         for at in self.groups[group].up().into_iter().filter(|at| *at != but) {
             self.register(group, at).await;
@@ -86,13 +86,13 @@ impl Game {
         self.look(group).await;
     }
 
-    /// A member that is down begins, on a connection of its own.
+    /// Starts a member, and registers it on a new connection.
     async fn start(&mut self, group: usize, at: usize) {
         let alone = self.groups[group].up().is_empty();
         self.groups[group].members[at].listen();
         self.groups[group].members[at].wire = Some(client());
         if alone || self.groups[group].contributor() == Some(at) {
-            // All that it lists is applied by both.
+            // Both name servers apply every topic of this registration.
             self.groups[group].touched.clear();
         }
         self.registered(group, at);
@@ -100,7 +100,7 @@ impl Game {
         self.look(group).await;
     }
 
-    /// Both answer something else, as they should.
+    /// Asserts that the two name servers return different routes for this topic, as intended.
     async fn differs_in_route(&mut self, difference: &Difference, topic: &str) {
         let request = self.tool_request(request::GET_ROUTEINFO_BY_TOPIC);
         let request = request.with_ext(ExtFields::new().with("topic", topic));

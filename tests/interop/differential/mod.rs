@@ -36,15 +36,15 @@ use crate::support::stock::{Version, start_cluster};
 
 /// How many requests a run makes at least, unless the environment says otherwise.
 const REQUESTS: u64 = 6_000;
-/// Requests of each code, at least.
+/// How many requests of each code a run makes at least.
 const EACH: u64 = 100;
-/// After this many steps everything is looked at.
+/// All tables are compared each time after this many steps.
 const LOOK_INTERVAL: u64 = 100;
 
-/// Requests that make no sense, of any code.
+/// The entry of [`CODES`] that stands for malformed requests of any code.
 const NONSENSE: i32 = 0;
 
-/// How often a step is taken for each code.
+/// The weight with which each code is chosen for a step.
 const CODES: [(u64, i32); 24] = [
     (3, request::PUT_KV_CONFIG),
     (2, request::GET_KV_CONFIG),
@@ -91,8 +91,8 @@ async fn answers_are_those_of_a_stock_name_server() {
     assert_eq!(game.sides.unmet(), [""; 0], "these differ no more: take them from the list");
 }
 
-/// Steps of all kinds until there are enough requests, then of those that are too few, then until
-/// each intended difference was met.
+/// Takes random steps until there are enough requests, then steps for the codes that have too few, then random steps
+/// until each intended difference has occurred.
 async fn play(game: &mut Game, requests: u64) {
     for steps in 1_u64.. {
         let few =
@@ -100,7 +100,7 @@ async fn play(game: &mut Game, requests: u64) {
         let code = match few {
             _ if game.sides.total() < requests => game.random.weighted(&CODES),
             Some((_, code)) => *code,
-            // A difference that is not met by then is none any more.
+            // A difference that has not occurred after so many requests no longer exists.
             None if game.sides.unmet().is_empty() || game.sides.total() > 4 * requests => return,
             None => game.random.weighted(&CODES),
         };
@@ -162,9 +162,9 @@ fn settings() -> Settings {
     let switches = ["SIGNPOST_ORDER_MESSAGES", "SIGNPOST_ACTING_MASTERS"];
     let environment = switches.map(|name| (name.to_owned(), "true".to_owned())).into();
     Settings { replicas: 1, environment, ..Settings::ttl(Duration::from_secs(120)) }
-        // A broker that hangs up is gone as soon as from a stock name server, nearly.
+        // A broker that disconnects is removed almost as soon as by a stock name server.
         .option("close-grace", "10ms")
-        // An answer that took its time is one all the same.
+        // Reads wait until they are fresh. A slow answer does no harm here.
         .option("remoting-reads", "linearizable")
         .option("remoting-read-patience", "5s")
         .allow("a registration was passed over: a later master holds this identity")

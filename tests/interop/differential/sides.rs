@@ -1,4 +1,4 @@
-//! The two name servers, asked the same.
+//! Sends each request to both name servers, and compares their answers.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
@@ -12,9 +12,9 @@ use signpost_testkit::wait::until_within;
 use super::answer::Answer;
 use super::differences::{Difference, INTENDED};
 
-/// For an answer; far more than one takes on a busy machine.
+/// How long to wait for an answer. It is far more than an answer takes on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// How many of the last requests are told when answers differ.
+/// How many of the last requests are printed when answers differ.
 const RECENT_MAX: usize = 40;
 
 /// Both name servers, and what has been asked of them. A `wire` is the client of a broker or a tool, with one connection
@@ -36,7 +36,7 @@ impl Sides {
         Self { ours: ours.to_string(), stock: stock.to_string(), counts, recent, met }
     }
 
-    /// Asks both, and answers what both said.
+    /// Asks both name servers, compares their answers, and returns ours.
     ///
     /// # Panics
     /// When they said different things, and no difference that is intended explains it.
@@ -52,7 +52,7 @@ impl Sides {
         said.0
     }
 
-    /// Asks both, and answers what each said, ours first.
+    /// Asks both name servers, and returns both answers, ours first.
     pub(crate) async fn ask_each(
         &mut self,
         wire: &Client,
@@ -62,7 +62,7 @@ impl Sides {
         self.peek(wire, request).await
     }
 
-    /// The same for a request that is made again and again, and does not count.
+    /// Like `ask_each`, but for polling: the request is neither counted nor logged.
     pub(crate) async fn peek(&self, wire: &Client, request: RemotingCommand) -> (Answer, Answer) {
         let ask = async |at: &str| wire.invoke(at, request.clone(), PATIENCE).await;
         match tokio::join!(ask(&self.ours), ask(&self.stock)) {
@@ -71,7 +71,7 @@ impl Sides {
         }
     }
 
-    /// Tells both, one-way.
+    /// Sends a one-way request to both name servers.
     pub(crate) async fn tell(&mut self, wire: &Client, mut request: RemotingCommand) {
         request.mark_oneway();
         self.note(&request);
@@ -80,7 +80,7 @@ impl Sides {
         assert!(ours.is_ok() && stock.is_ok(), "not sent: {ours:?}, {stock:?}");
     }
 
-    /// Asks both until both answer so: for what happens some time after it was answered.
+    /// Polls until both answers satisfy `is_so`. This is for requests that take effect some time after their answer.
     pub(crate) async fn until(
         &self,
         what: &str,
@@ -115,7 +115,7 @@ impl Sides {
         self.recent.push_back(line);
     }
 
-    /// What was asked, and which differences were met.
+    /// Prints the counts of requests, and how often each intended difference has occurred.
     pub(crate) fn report(&self) {
         eprintln!("{} requests, by code: {:?}", self.total(), self.counts);
         for Difference { what, because, .. } in INTENDED {
@@ -123,7 +123,7 @@ impl Sides {
         }
     }
 
-    /// Differences of the list that were never met: they are none any more.
+    /// The intended differences that have never occurred, and so no longer exist.
     pub(crate) fn unmet(&self) -> Vec<&'static str> {
         let all = INTENDED.iter().map(|difference| difference.what);
         all.filter(|what| self.met.get(what) == 0).collect()

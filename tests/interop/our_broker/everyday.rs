@@ -1,5 +1,5 @@
-//! What applications do with stock clients besides sending and listening: it works, or it is refused
-//! within a second in words that name it.
+//! Features of stock clients besides sending and listening. Each works, or is refused
+//! within a second with an error that names the feature.
 
 use std::time::{Duration, Instant};
 
@@ -9,9 +9,9 @@ use crate::support::stock::java::{Memory, java};
 use crate::support::stock::program::Program;
 use crate::support::stock::{Version, start_cluster};
 
-/// Longer than any of them takes.
+/// Longer than the test of any feature takes.
 const TIMEOUT: Duration = Duration::from_secs(90);
-/// What a refusal may take: the clients' own tries at other brokers included.
+/// How long a refusal may take, including the client's own retries at other brokers.
 const REFUSED_WITHIN_MS: u64 = 1_000;
 
 #[tokio::test]

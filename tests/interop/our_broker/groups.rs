@@ -13,19 +13,19 @@ use crate::support::stock::clients::{Clients, Heard, Received, heard};
 
 const MESSAGES: usize = 80;
 
-/// What a group's members received of the bodies that begin so.
+/// The messages that a group's members have received, and whose bodies begin with `prefix`.
 fn given(all: &[Heard], group: &str, topic: &str, prefix: &str) -> Vec<Received> {
     let got = all.iter().flat_map(|one| one.of(group, topic));
     got.filter(|one| one.body().starts_with(prefix)).collect()
 }
 
-/// The different bodies that begin so.
+/// The distinct bodies that begin with `prefix`.
 fn bodies<'a>(got: &'a [Received], prefix: &str) -> BTreeSet<&'a str> {
     got.iter().map(Received::body).filter(|body| body.starts_with(prefix)).collect()
 }
 
 async fn send(client: &mut Clients, topic: &str, prefix: &str, count: usize) {
-    // One after the other over all queues: sixteen orders of five go quicker than eighty.
+    // Each command sends five messages to the next queue, because sixteen commands are quicker than eighty.
     for n in 0..count.div_ceil(5) {
         client.order(&["ordered", topic, &n.to_string(), &format!("{prefix}-{n}"), "5"]).await;
     }
@@ -47,7 +47,7 @@ pub(super) async fn quiet_and_takeover(side: &mut Side, cluster: &Cluster) {
         };
         heard(&format!("all of {prefix} are received"), members.iter().copied(), has_all).await
     };
-    // Until the queues are shared out.
+    // Send probes until each member has half of the queues.
     for round in 1.. {
         let prefix = format!("probe{round}");
         send(one, &topic, &prefix, 20).await;
@@ -66,7 +66,7 @@ pub(super) async fn quiet_and_takeover(side: &mut Side, cluster: &Cluster) {
     send(one, &topic, "after", MESSAGES).await;
     received(&[one], "after", MESSAGES).await;
 
-    // Tags: only what was asked for.
+    // A consumer gets only the tags that it has subscribed to.
     let (topic, group) = (side.named("tagged"), side.named("tagged-group"));
     let clients = &mut side.clients;
     clients.order(&["listen", &group, &topic, "A || B", "2", "concurrently"]).await;

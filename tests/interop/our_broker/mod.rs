@@ -3,8 +3,8 @@
 //!
 //! | file | shows |
 //! | --- | --- |
-//! | [`sends`] | sync, async, one-way, batch, ordered and delayed sends, and what a consumer is given of them |
-//! | [`whole`] | bodies, compressions, properties, keys, ids and places byte for byte, in both directions |
+//! | [`sends`] | ordered and delayed sends, and what a consumer is given of them |
+//! | [`whole`] | each kind of send: bodies, compressions, properties, keys, ids, places byte for byte, both directions |
 //! | [`groups`] | a group of two: exactly once in the quiet case, takeover, tags, retries and dead letters, offsets after a kill -9 |
 //! | [`everyday`] | lite pull, traces, resets, dead letters of ordered consumers, and what is refused |
 //! | [`tools`] | `mqadmin` |

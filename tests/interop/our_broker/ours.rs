@@ -23,14 +23,14 @@ pub(super) struct Ours {
 }
 
 impl Ours {
-    /// Runs, and is registered.
+    /// Starts the broker, and waits until every replica routes to it.
     pub(super) async fn start(cluster: &mut Cluster) -> Self {
         let (process, address) = cluster.broker_with(NAME, &[DELAY_LEVELS]).await;
         cluster.same_everywhere("/v1/routes/TBW102", |seen| seen.status == 200).await;
         Self { address, process, client: client() }
     }
 
-    /// kill -9, another start, and its first answer.
+    /// Kills the broker with -9, starts it again, and waits for its first answer.
     pub(super) async fn kill_and_restart(&mut self, cluster: &Cluster) {
         self.process.kill();
         self.process = cluster.start_broker(NAME, self.address, &[DELAY_LEVELS]);
@@ -38,12 +38,12 @@ impl Ours {
         until("our broker answers", || calls::ask(&self.client, self.address, asked())).await;
     }
 
-    /// Its log has no warning that does not belong to what happens here.
+    /// Asserts that the broker's log has no unexpected warning.
     pub(super) fn said_nothing_unexpected(&self) {
         self.process.assert_clean_log(&["cut the commit log's torn tail"]);
     }
 
-    /// An offset that one of 14, 30 and 31 answers.
+    /// The offset in the answer to `QUERY_CONSUMER_OFFSET`, `GET_MAX_OFFSET` or `GET_MIN_OFFSET`.
     pub(super) async fn offset(&self, code: i32, fields: &[(&str, &str)]) -> Result<i64, String> {
         let answer = calls::done(&self.client, self.address, command(code, fields)).await?;
         Ok(answer.ext.get("offset").and_then(|offset| offset.parse().ok()).expect("an offset"))

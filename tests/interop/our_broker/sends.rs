@@ -1,4 +1,4 @@
-//! Messages that have an order, or come later.
+//! Ordered and delayed messages.
 
 use std::time::Duration;
 
@@ -8,8 +8,8 @@ use crate::support::stock::clients::Received;
 /// Delay level 2 of the broker.
 const DELAY: Duration = Duration::from_secs(2);
 
-/// Ordered and delayed messages. Those of other kinds are looked at as a whole in `whole.rs`; here they are
-/// sent for the tools.
+/// Checks ordered and delayed messages. `whole.rs` checks the other kinds byte for byte; here they are
+/// sent only so that `tools.rs` can query them.
 pub(super) async fn all_kinds(side: &mut Side) {
     let (topic, group) = (side.named("kinds"), side.named("kinds-group"));
     let clients = &mut side.clients;
@@ -37,7 +37,7 @@ async fn ordered(side: &mut Side) {
     clients.order(&["hush", &group]).await;
 }
 
-/// Comes when it is due and not before, and has its own topic.
+/// A delayed message does not come before it is due, and arrives under the topic that it was sent to.
 async fn delayed(side: &mut Side) {
     let (topic, group) = (side.named("kinds"), side.named("kinds-group"));
     let clients = &mut side.clients;

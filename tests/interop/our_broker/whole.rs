@@ -22,11 +22,11 @@ use crate::support::stock::start_cluster;
 /// The tag whose bodies `java/Exchange.java` writes to files.
 const TAG: &str = "whole";
 const FLAG: i32 = 7;
-/// Names that Java knows, and our own codec.
+/// For each codec: its name in Java, our value for it, and its bits in the sysFlag.
 const CODECS: [(&str, Codec, i32); 3] =
     [("ZLIB", Codec::Zlib, 0x301), ("LZ4", Codec::Lz4, 0x101), ("ZSTD", Codec::Zstd, 0x201)];
 
-/// Properties of the application's own, with what a separator, a quote or a code page may spoil.
+/// The application's own properties, with characters that separators, quoting or code pages could corrupt.
 const OWN: [(&str, &str); 6] = [
     ("extra", "ä b"),
     ("emoji", "😀 世界"),
@@ -69,7 +69,7 @@ struct SendReceipt {
 impl SendReceipt {
     fn by_ours(kind: &str, sent: Sent) -> Self {
         let place = (sent.queue.queue_id.into(), sent.queue_offset, sent.offset_message_id);
-        // A delayed one was told where it waits.
+        // The receipt of a delayed message names the place where it waits, not its final place.
         Self { id: Some(sent.message_id), place: (kind != "delayed").then_some(place) }
     }
 
@@ -87,7 +87,7 @@ impl SendReceipt {
     }
 }
 
-/// All that are to arrive, by their keys.
+/// All expected messages, by their keys.
 type All = BTreeMap<String, Expected>;
 
 #[tokio::test]
@@ -118,7 +118,7 @@ async fn ours(cluster: &Cluster, broker: &Ours, four: &mut Side, five: &mut Side
         let producer = Producer::start(&cluster.client(), config).expect("a producer");
         for (what, body, kind) in bodies_and_kinds() {
             let key = format!("{name}-{kind}-{what}");
-            // Ours leaves a body as it is that would only grow.
+            // Our producer does not compress a body that would only grow.
             let compressed = compresses(&body) && kind != "batch" && what != "noise";
             let sys_flag = if compressed { flag } else { 0 };
             let sent = send(&producer, TOPIC, kind, &key, &body).await;
@@ -168,7 +168,7 @@ async fn theirs(cluster: &Cluster, broker: &Ours, side: &mut Side) {
                 "oneway" => SendReceipt::default(),
                 _ => SendReceipt::by_stock(kind, &side.clients.sent(&key)),
             };
-            // Stock producers send grown what does not compress.
+            // Stock producers compress a body even if that makes it larger.
             let sys_flag = if compresses(&body) && kind != "batch" { flag } else { 0 };
             if kind == "batch" {
                 let told = SendReceipt::default();
@@ -181,9 +181,9 @@ async fn theirs(cluster: &Cluster, broker: &Ours, side: &mut Side) {
     read_by_ours(cluster, broker, &topic, &expected).await;
 }
 
-/// What lies at the broker, and what `signpost consume` prints of it.
+/// Checks the messages as the broker has stored them, and as `signpost consume` prints them.
 async fn read_by_ours(cluster: &Cluster, broker: &Ours, topic: &str, expected: &All) {
-    // The delayed ones and the one-way ones are on their way.
+    // Delayed and one-way messages may not be stored yet.
     let stored = until_within(RECEIVED_WITHIN, "all are stored", || async {
         let mut stored = Vec::new();
         for queue in 0..4 {
@@ -257,7 +257,7 @@ fn check(
     }
 }
 
-/// Sends a body in one way; answers what is told of each message.
+/// Sends a body with this kind of send. Returns the key and the receipt of each message.
 async fn send(
     producer: &Producer,
     topic: &str,
@@ -289,13 +289,13 @@ async fn send(
 
 /// The longest body that a broker takes.
 const LARGEST_BYTES: usize = 4 << 20;
-/// Bodies are compressed from here on.
+/// Producers compress bodies of at least this size.
 const COMPRESSED_FROM_BYTES: usize = 4096;
 
-/// What can be sent, as both producers can.
+/// The kinds of send that both our producer and the stock one have.
 const KINDS: [&str; 6] = ["sync", "async", "oneway", "ordered", "delayed", "batch"];
 
-/// Bodies that a wire, a store or a compression may spoil, each with each way to send it. The largest goes once.
+/// Bodies that transport, storage or compression could corrupt, each with each kind of send. The largest is sent once.
 fn bodies_and_kinds() -> Vec<(&'static str, Bytes, &'static str)> {
     let repeating = |bytes: usize| -> Bytes { (0..bytes).map(|n| (n / 7 % 251) as u8).collect() };
     let mut random = Random(1);

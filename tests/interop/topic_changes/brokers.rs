@@ -28,11 +28,11 @@ pub(crate) struct TestBroker {
     pub(crate) name: String,
     /// Where producers and consumers reach it.
     pub(crate) address: SocketAddr,
-    /// Whether a message may make its topic here.
+    /// Whether the broker creates a topic automatically for its first message.
     pub(crate) makes_topics: bool,
     pub(crate) trouble: Option<Trouble>,
     process: Process,
-    /// Between it and the name cluster, both ways.
+    /// One proxy from the broker to the name cluster, and one from the name cluster to the broker.
     proxies: [Proxy; 2],
 }
 
@@ -51,7 +51,7 @@ impl TestBroker {
             Trouble::Killed => process.kill(),
             Trouble::Stopped => {
                 let end = process.try_stop().await;
-                // One that has just begun ends by the signal itself.
+                // A broker that has just started has no signal handler yet, so the signal kills it.
                 let is_asked = end.success() || end.signal() == Some(SIGTERM);
                 assert!(is_asked, "{} was stopped, and ended with {end}", self.name);
             }

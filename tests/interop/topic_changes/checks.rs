@@ -1,4 +1,4 @@
-//! The checker notices each kind of fault, and takes nothing else for one.
+//! The checker notices each kind of fault, and reports no false ones.
 
 use super::model::{Fault, Model, Place, Table, View};
 use super::share::{Event, Queues, Wish, Wrong};
@@ -147,7 +147,7 @@ fn an_unknown_change_may_come_later_than_what_was_asked_for_after_it() {
     let mut model = model();
     model.may_happen(&place(), Event::Put(EIGHT.into()));
     delete(&mut model);
-    // It made the topic anew, and nothing of the former one is in it.
+    // The late change has created the topic again, without the messages of the deleted one.
     assert_eq!(model.judge(&view(Some(EIGHT), &[])), []);
     assert_eq!(model.judge(&view(Some(EIGHT), &[0])), broken(Wrong::FromEarlierLife(0)));
     assert_eq!(model.judge(&view(Some(FOUR), &[])).len(), 1);

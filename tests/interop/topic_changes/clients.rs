@@ -15,7 +15,7 @@ use super::share::Queues;
 use crate::support::calls::{ask, messages, refusal, success};
 use crate::support::cluster::Cluster;
 
-/// What a message that makes its topic asks for: `send_header` names four queues, as Java's producers do.
+/// The queues of a topic that a message creates: `send_header` asks for four, as Java's producers do.
 pub(crate) const MADE: Queues = Queues { read: 4, write: 4, perm: 6 };
 
 #[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
@@ -25,7 +25,7 @@ pub(crate) enum Outcome {
     /// The name cluster has done it, and the broker will when it can.
     #[display("done later by a broker")]
     Later(String),
-    /// It surely was not.
+    /// It was certainly not done.
     #[display("refused")]
     Failed(String),
     /// It may have been done, or may still be.

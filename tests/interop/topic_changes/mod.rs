@@ -1,6 +1,6 @@
 //! Topics are created, changed and deleted at random, over HTTP, on the command line and as `mqadmin`
 //! does it, while producers send, and brokers and replicas are killed, stopped, frozen and cut off. At
-//! every quiet moment each replica's route, the brokers' own tables and what callers were told are one:
+//! every quiet moment each replica's route, the brokers' own tables and what callers were told agree:
 //! every acknowledged message of a topic that exists can be read, and none of a topic that was deleted
 //! comes back with the next one of that name.
 //!
@@ -13,7 +13,7 @@
 //! | file | holds |
 //! | --- | --- |
 //! | [`share`], [`model`] | the checker: what may be true after what callers were told, and what is wrong with what is seen; [`checks`] are its tests |
-//! | [`plan`] | the next step, by chance from a seed |
+//! | [`plan`] | the next step, chosen at random from a seed |
 //! | [`operators`], [`clients`] | who changes topics; calls and reads |
 //! | [`brokers`] | our brokers, and their faults |
 //! | [`run`], [`tally`] | takes the steps; counts |
@@ -31,7 +31,7 @@ mod tally;
 use signpost_testkit::needs::{self, Need};
 use signpost_testkit::random::number_from;
 
-/// Steps of the form that every long run of the tests has time for.
+/// The default number of steps, which every run of the long tests has time for.
 const STEPS: u64 = 250;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

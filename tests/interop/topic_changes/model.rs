@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::share::{Event, Queues, Seen, Share, Wrong};
 
-/// A topic on a broker: their names.
+/// The names of a topic and of a broker.
 pub(crate) type Place = (String, String);
 
 /// Topics by broker, as a replica's routes or the brokers' own tables have them.
@@ -45,7 +45,7 @@ impl Fault {
     }
 }
 
-/// Whatever the routes say must be what the brokers have.
+/// The places where a replica's routes differ from the brokers' own tables.
 pub(crate) fn differences(routes: &BTreeMap<u64, Table>, brokers: &Table) -> Vec<Fault> {
     let mut faults = Vec::new();
     for (replica, table) in routes {
@@ -78,7 +78,7 @@ impl Model {
         self.shares.entry(place.clone()).or_default()
     }
 
-    /// What a broker is told that gets this event late. What a change has not named was filled in when it was made.
+    /// The events that a broker may get if it learns of this one late. Unnamed fields were filled in at the change.
     pub(crate) fn as_told_later(&self, place: &Place, event: Event) -> Vec<Event> {
         let (Event::Put(_), Some(share)) = (event, self.shares.get(place)) else {
             return vec![event];
@@ -111,7 +111,7 @@ impl Model {
         faults
     }
 
-    /// What is seen, and is not wrong, is true from now on.
+    /// Takes a view that has no faults as the truth from now on.
     pub(crate) fn accept(&mut self, view: &View) {
         for (place, share) in &mut self.shares {
             share.accept(&seen(view, place));

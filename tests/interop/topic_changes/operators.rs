@@ -32,11 +32,11 @@ pub(crate) enum Change {
     Put { brokers: Vec<&'static str>, wish: Wish },
     /// Deleted everywhere.
     Delete,
-    /// The same for a topic that may have no route by then.
+    /// Deleted, but the topic may have no route by then, so brokers may not learn of it.
     DeleteUnrouted,
 }
 
-/// What became of it on each broker.
+/// The outcome of a change on each broker.
 pub(crate) type Told = BTreeMap<&'static str, Outcome>;
 
 /// Brokers that do not have a change yet, and why.
@@ -64,7 +64,7 @@ impl Caller<'_> {
         concerned.iter().copied().map(of).collect()
     }
 
-    /// At one of the replicas that are up.
+    /// Makes the change at one of the replicas that are up.
     async fn over_http(self, change: &Change) -> (Outcome, Missing) {
         let up = self.cluster.up().into_iter().map(|id| self.cluster.http(id).to_string());
         let client = NameClient::new(up, Options::default()).expect("one is up");

@@ -1,4 +1,4 @@
-//! Which step comes next, by chance from a seed: the same seed gives the same plan, whatever the
+//! Chooses the next step at random from a seed: the same seed gives the same plan, whatever the
 //! answers are and however long they take.
 
 use signpost_chaos::random::Random;
@@ -8,7 +8,7 @@ use super::brokers::Trouble;
 use super::operators::{Change, Operator};
 use super::share::Wish;
 
-/// The topics that all steps are about. Few, so that each name has many lives.
+/// The topics that all steps are about. They are few, so that each is deleted and created many times.
 pub(crate) const TOPICS: [&str; 7] =
     ["orders", "payments", "refunds", "%odd|name-1_", "t", "archive", "mails"];
 pub(crate) const BROKERS: [&str; 3] = ["broker-a", "broker-b", "broker-c"];
@@ -17,7 +17,7 @@ pub(crate) const BROKERS: [&str; 3] = ["broker-a", "broker-b", "broker-c"];
 pub(crate) enum Step {
     /// Messages are sent where the route says.
     Send { topic: &'static str, count: u32, turn: u32 },
-    /// One is sent to this broker without asking for the route, as with one from before.
+    /// A message is sent to this broker without asking for the route, as by a producer with a stale route.
     SendByOldRoute { topic: &'static str, broker: usize },
     /// An operator creates, changes or deletes a topic. If there is a turn, a message is sent meanwhile.
     Change { topic: &'static str, by: Operator, change: Change, turn: Option<u32> },
@@ -27,7 +27,7 @@ pub(crate) enum Step {
     Replica { replica: u64, is_frozen: bool },
 }
 
-/// Step number `number`. In calm times nothing is broken.
+/// The step with this number. If `is_calm`, it injects no fault.
 pub(crate) fn step(seed: u64, number: u64, is_calm: bool) -> Step {
     let mut chance = Random::fork(seed, number);
     let topic = *chance.pick(&TOPICS);

@@ -23,7 +23,7 @@ use crate::support::cluster::{Cluster, Settings};
 /// Steps from one quiet moment to the next; nothing is broken in the first ones.
 const ROUND: u64 = 40;
 const CALM: u64 = 15;
-/// Within this all must agree once everything is whole again.
+/// Replicas, brokers and the model must agree within this time after all faults have ended.
 const AGREED_WITHIN: Duration = Duration::from_secs(20);
 /// How long a call may take while there is trouble: a frozen broker costs each caller this much.
 const TROUBLED_TIMEOUT: Duration = Duration::from_secs(1);
@@ -35,7 +35,7 @@ const LEASE: Duration = Duration::from_secs(2);
 struct Way {
     broker: usize,
     queue: u32,
-    /// What the message makes of the topic if the broker has none.
+    /// The queues with which the message creates its topic if the broker lacks it. `None`: it creates no topic.
     made: Option<Queues>,
 }
 
@@ -52,11 +52,11 @@ pub(crate) struct Run {
     is_calm: bool,
     /// The term of the leader at that moment.
     term: u64,
-    /// Topics that brokers were told of since then by others than the name cluster, which learns of it a
+    /// Topics that `mqadmin` has changed directly on the brokers since then. The name cluster learns of such a change a
     /// little later.
     told_by_mqadmin: BTreeSet<&'static str>,
-    /// What the name cluster was told since then while something was broken. `mqadmin` goes past it, so
-    /// what a broker has not heard of yet may come after what `mqadmin` has told it.
+    /// Changes made through the name cluster since then, during a fault. `mqadmin` bypasses the name cluster, so
+    /// such a change may reach a broker after a later change by `mqadmin`.
     unconfirmed: Vec<(Place, Event)>,
     /// What was done since the last quiet moment, by topic.
     history: Vec<(&'static str, String)>,
@@ -124,7 +124,7 @@ impl Run {
                 let way = Way { broker, queue: 0, made };
                 let outcome = self.send(topic, way, number).await;
                 self.excuse_by_election([&outcome]).await;
-                // One that is cut off serves what it knows; that may have been deleted since.
+                // A broker that is cut off serves the topics that it knows, which may have been deleted since.
                 let is_in_touch = self.is_calm;
                 let event = self.note_send(topic, way, number, &outcome, is_in_touch);
                 self.happened(topic, BROKERS[broker], event.as_slice());
@@ -162,14 +162,14 @@ impl Run {
         }
     }
 
-    /// The same change, or one whose outcome can be foretold.
+    /// Returns this change, or a variant of it whose outcome the model can predict.
     async fn certain(&self, topic: &str, by: Operator, change: Change) -> Change {
         match change {
-            // What stays as it is depends on who has heard of `mqadmin`'s changes.
+            // The values of unnamed fields would depend on whether the name cluster knows of `mqadmin`'s changes.
             Change::Put { brokers, wish } if self.told_by_mqadmin.contains(topic) => {
                 Change::Put { brokers, wish: wish.named() }
             }
-            // Brokers that are away may have it all the same, and nobody remembers to tell them.
+            // Brokers that are away may have a topic that has no route, and they are not told of its deletion later.
             Change::Delete if by != Operator::Mqadmin && !self.is_calm => {
                 let route = self.names.route(topic, ReadMode::Linearizable).await;
                 let route = route.ok().and_then(|answer| answer.value);
@@ -194,7 +194,7 @@ impl Run {
         let broker =
             BROKERS.iter().position(|name| *name == chosen.broker_name).expect("one of ours");
         let (read, write) = (chosen.read_queue_nums, chosen.write_queue_nums);
-        // A broker that `mqadmin` told to delete it takes the topic from a route that does not know yet.
+        // A broker on which `mqadmin` has deleted the topic may take it again from a stale route.
         let made = match self.told_by_mqadmin.contains(topic) {
             true => Some(Queues { read, write, perm: chosen.perm }),
             false => self.brokers[broker].makes_topics.then_some(MADE),
@@ -227,7 +227,7 @@ impl Run {
         self.history.push(("", format!("{}: {:?}", broker.name, broker.trouble)));
     }
 
-    /// One at a time, so that there is a quorum.
+    /// Kills or freezes a replica, or brings back the one that is away. Only one is away at a time, to keep a quorum.
     async fn trouble_replica(&mut self, replica: u64, is_frozen: bool) {
         self.is_calm = false;
         if self.cluster.up() != self.cluster.ids() {
@@ -262,7 +262,7 @@ impl Run {
         view.unwrap_or_else(|faults| self.fail(&faults))
     }
 
-    /// Everything is whole again, and soon all agree.
+    /// Ends all faults, and waits until replicas, brokers and the model agree.
     async fn quiet_moment(&mut self) {
         self.recover_replica().await;
         for broker in &mut self.brokers {
@@ -288,7 +288,7 @@ impl Run {
         self.brokers.iter_mut().for_each(TestBroker::assert_sound);
     }
 
-    /// Notes a message. Answers what its acknowledgement proves, if it was acknowledged by a broker that
+    /// Notes a message. Returns what its acknowledgement proves, if it was acknowledged by a broker that
     /// is in touch with the name cluster.
     fn note_send(
         &mut self,

@@ -1,14 +1,14 @@
-//! One topic on one broker, as it may stand: pure.
+//! The possible states of one topic on one broker. Pure.
 //!
 //! A call whose outcome is unknown may have been carried out, may still be, or may never be. So a
-//! [`Share`] holds all that can be true after what callers were told. Each further answer, and each
-//! look at a quiet moment, leaves less.
+//! [`Share`] holds all states that fit what callers were told. Each further answer, and each
+//! look at a quiet moment, rules some of them out.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use signpost_remoting::perm::READ;
 
-/// How a topic stands in a route, and in a broker's own table.
+/// A topic's queue counts and permission, in a route or in a broker's own table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, serde::Deserialize)]
 pub(crate) struct Queues {
     #[serde(rename = "readQueueNums")]
@@ -19,7 +19,7 @@ pub(crate) struct Queues {
 }
 
 impl Queues {
-    /// What a new topic has of everything that is not named.
+    /// The values that a new topic gets for the fields that a change does not name.
     const DEFAULT: Self = Self { read: 16, write: 16, perm: 6 };
 
     /// Whether consumers can read this queue.
@@ -43,7 +43,7 @@ impl From<Queues> for Wish {
 }
 
 impl Wish {
-    /// The same, with everything named.
+    /// The same wish, with a value for every field that it does not name.
     pub(crate) fn named(self) -> Self {
         self.on(Some(Queues { read: 1, write: 1, perm: 6 })).into()
     }
@@ -52,7 +52,7 @@ impl Wish {
     pub(crate) fn on(self, before: Option<Queues>) -> Queues {
         let before = before.unwrap_or(Queues::DEFAULT);
         let write = self.write.unwrap_or(before.write);
-        // Nobody shall write where nobody reads, unless that is what was asked for.
+        // Every write queue is also a read queue, unless the caller has named the number of read queues.
         let read = self.read.unwrap_or(before.read.max(write));
         Queues { read, write, perm: self.perm.unwrap_or(before.perm) }
     }
@@ -73,7 +73,7 @@ pub(crate) enum Event {
     Made(Queues),
 }
 
-/// From its creation to its deletion.
+/// A topic from its creation to its deletion.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Life {
     /// Messages with lower numbers belong to earlier lives.
@@ -90,8 +90,8 @@ impl Event {
         }
     }
 
-    /// How it leaves a topic; none if it cannot happen then. A life that begins now has messages from
-    /// number `since` on.
+    /// The topic's state after this event, or `None` if the event cannot happen in this state. A life that begins now has
+    /// messages from number `since` on.
     fn on(self, life: Option<Life>, since: u64) -> Option<Option<Life>> {
         let begin = |since, queues| life.unwrap_or(Life { since, queues });
         match self {
@@ -198,7 +198,7 @@ impl Share {
         self.states = self.with_late(self.states.clone(), since);
     }
 
-    /// All that may come of these, now that late events may happen.
+    /// These states, and all states that the late events can lead to from them.
     fn with_late(&self, mut states: BTreeSet<Option<Life>>, since: u64) -> BTreeSet<Option<Life>> {
         let mut open: Vec<Option<Life>> = states.iter().copied().collect();
         while let Some(life) = open.pop() {
@@ -247,7 +247,7 @@ impl Share {
         wrong
     }
 
-    /// What is seen, and is not wrong, is true from now on; every call has had its effect, or never will.
+    /// Takes what is seen, which has no faults, as the truth from now on. Every call has had its effect, or never will.
     pub(crate) fn accept(&mut self, seen: &Seen) {
         self.late.clear();
         let fits = |state: &&Option<Life>| self.wrong_if(**state, seen).is_empty();
@@ -261,7 +261,7 @@ impl Share {
             message.is_kept = true;
             read.contains(number)
         });
-        // What came late belongs to this life, too.
+        // Messages that came late belong to this life, too.
         let first = read.first().copied().unwrap_or(since);
         let earlier = |life: Life| Life { since: life.since.min(first), ..life };
         self.states = states.into_iter().map(|state| state.map(earlier)).collect();

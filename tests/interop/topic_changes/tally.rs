@@ -1,4 +1,4 @@
-//! What a run has done, so that one in which too little happened is no proof.
+//! Counts what a run has done. A run in which too little happened proves nothing, and fails.
 
 use std::time::Duration;
 

@@ -11,7 +11,7 @@ use super::{DOWN_MAX, Game};
 use crate::support::calls::client;
 
 impl Game {
-    /// A member ends: it says so, or its connections close, or an answer was an error before.
+    /// A member unregisters, or is killed, or closes its connections after an error and then reconnects.
     pub(crate) async fn stop(&mut self) {
         if self.groups.iter().map(|group| group.down().len()).sum::<usize>() >= DOWN_MAX {
             return;
@@ -19,7 +19,7 @@ impl Game {
         let Some((group, at)) = self.some(Group::up) else { return };
         match self.random.below(10) {
             0..5 => self.unregister(group, at).await,
-            // What only one name server takes away with it, the member must be able to bring back.
+            // Only the stock name server removes a member that is cut. Only a contributor can bring its topics back.
             9 if self.groups[group].contributor() == Some(at) => self.cut(group, at).await,
             _ => self.kill(group, at).await,
         }
@@ -47,7 +47,7 @@ impl Game {
         let request = self.groups[group].request_of(at, UNREGISTER_BROKER);
         self.say(group, at, request.clone()).await;
         self.gone(group, at).await;
-        // Once more: there is nothing left to take away.
+        // Sometimes unregister again, when there is nothing left to remove.
         if self.random.percent(30) {
             self.say(group, at, request).await;
             // The stock server unregisters after its answer, which could hit a new registration at the same address.
@@ -57,7 +57,7 @@ impl Game {
     }
 
     async fn kill(&mut self, group: usize, at: usize) {
-        // The last answer is none that would make the end of the connection doubtful.
+        // Make the last answer a success: after an error, a closed connection would not remove its broker.
         self.say(group, at, self.groups[group].request_of(at, BROKER_HEARTBEAT)).await;
         self.left(group, at);
         self.gone(group, at).await;
@@ -67,7 +67,7 @@ impl Game {
         self.groups[group].members[at].port = None;
         self.groups[group].members[at].wire = None;
         if self.groups[group].up().is_empty() {
-            // So are the rows that operators made.
+            // The rows that operators have changed disappear with the group's last member.
             self.groups[group].touched.clear();
         }
     }
@@ -80,7 +80,7 @@ impl Game {
         self.sides.until("a broker is gone", &self.tool, request, is_gone).await;
     }
 
-    /// The stock name server takes a member away, and ours must keep it.
+    /// Waits until the stock name server removes a member. Ours must keep it.
     async fn leaves_stock_only(&mut self, group: usize, at: usize, difference: &Difference) {
         let of = &self.groups[group];
         let (who, address) = (members_of(of.cluster, of.name), of.members[at].address.clone());
@@ -100,12 +100,12 @@ impl Game {
         self.groups[group].members[at].wire = None;
         self.leaves_stock_only(group, at, &CUT_IS_NO_END).await;
         self.clear_operators_topics(group).await;
-        // Both apply all of it: here a new epoch begins, there the broker is new.
+        // Both apply the whole registration: ours begins a new epoch, and to the stock server the broker is new.
         self.groups[group].bump();
         self.start(group, at).await;
     }
 
-    /// Another connection is there before the former one ends: nothing is taken away.
+    /// A member opens a new connection before its former one ends, so it is not removed.
     pub(crate) async fn reconnect(&mut self) {
         let Some((group, at)) = self.some(Group::up) else { return };
         let former = self.groups[group].members[at].wire.replace(client());
@@ -127,14 +127,14 @@ impl Game {
         self.sides.ask(&former, self.groups[group].request_of(at, UNREGISTER_BROKER)).await;
         drop(former);
         self.leaves_stock_only(group, at, &LATE_UNREGISTER).await;
-        // Changed in all that it lists, for here nothing had gone.
+        // Change every topic, because our name server has removed nothing and applies only changed topics.
         self.groups[group].touch_all();
         self.groups[group].bump();
         self.register(group, at).await;
         self.clear_operators_topics(group).await;
     }
 
-    /// The same broker from another address: it takes the place, the former one's end says nothing.
+    /// The same broker registers from another address, and takes over. Closing its former connection changes nothing.
     pub(crate) async fn take_over(&mut self) {
         let Some((group, at)) = self.some(Group::up) else { return };
         self.groups[group].members[at].address = new_address();

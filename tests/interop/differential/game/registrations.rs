@@ -1,4 +1,4 @@
-//! What brokers say of themselves while they run: the same again, changes, late requests, nonsense.
+//! What running brokers send: repeated, changed, late and conflicting registrations, queries and heartbeats.
 
 use signpost_remoting::body::{DataVersion, TopicConfig};
 use signpost_remoting::request;
@@ -12,7 +12,7 @@ use super::Game;
 use crate::support::calls::client;
 
 impl Game {
-    /// A member says the same again, one-way sometimes.
+    /// A member repeats its registration, sometimes also as a one-way request.
     pub(crate) async fn repeat(&mut self) {
         let Some((group, at)) = self.some(Group::up) else { return };
         if self.groups[group].members[at].stored == self.groups[group].data_version
@@ -22,13 +22,13 @@ impl Game {
         }
         self.register(group, at).await;
         if self.groups[group].kind.compressed && self.random.percent(40) {
-            // A stock name server refuses it; it says nothing new.
+            // Only a stock name server refuses this false header. The content is unchanged, so the tables stay equal.
             let lying = with(self.groups[group].registration(at), "compressed", Some("false"));
             self.say(group, at, lying).await;
         }
     }
 
-    /// Topics are changed, made, and made as they were before.
+    /// A topic is changed, created, or created again with its former configuration.
     pub(crate) async fn change(&mut self) {
         let Some((group, at)) = self.some(Group::contributor) else { return };
         let whole = self.random.percent(50);
@@ -56,8 +56,8 @@ impl Game {
         self.sync(group, at).await;
     }
 
-    /// Changes a topic of a group, or makes one; answers which. `alike`: one that it had may be made
-    /// just as it was, which must be told from a repeat (`DELETED_STAYS`).
+    /// Changes or creates a topic of a group, and returns its name. With `alike`, a dropped topic may return with its
+    /// former configuration, which the name server must distinguish from a repeated registration (`DELETED_STAYS`).
     pub(super) fn change_some(&mut self, group: usize, alike: bool) -> String {
         let number = self.random.below(TOPICS);
         let of = &mut self.groups[group];
@@ -75,7 +75,7 @@ impl Game {
         of.change_any(&mut self.random)
     }
 
-    /// The topics in two registrations, each of its own data version.
+    /// Splits a group's topics over two registrations, each with its own data version.
     pub(crate) async fn split(&mut self) {
         let Some((group, at)) = self.some(Group::contributor) else { return };
         self.change_some(group, false);
@@ -92,7 +92,7 @@ impl Game {
         self.sync(group, at).await;
     }
 
-    /// Something else under the same data version: a change is ignored, a new topic is taken.
+    /// Registers other content under the same data version: a changed topic is ignored, and a new topic is accepted.
     pub(crate) async fn same_version(&mut self) {
         let Some((group, at)) = self.some(Group::contributor) else { return };
         let of = &self.groups[group];
@@ -105,7 +105,7 @@ impl Game {
         topics.insert(topic.clone(), changed(&topics[&topic]));
         let number = self.random.below(TOPICS);
         let new = topic_name(number);
-        // One that it had and deleted would be one that was deleted and repeated.
+        // A topic that the group has dropped does not count as new: it would be the case `DELETED_STAYS`.
         let is_known = of.topics.contains_key(&new) || of.former.contains_key(&new);
         let is_new = of.kind.may_list(number) && !is_known;
         if is_new && !self.has_row(&new, self.groups[group].name).await {
@@ -121,7 +121,7 @@ impl Game {
         self.sync(group, at).await;
     }
 
-    /// An older data version, with other topics.
+    /// Registers an older data version, with a changed topic.
     pub(crate) async fn older(&mut self) {
         let Some((group, at)) = self.some(Group::contributor) else { return };
         self.groups[group].change_touched();
@@ -160,7 +160,7 @@ impl Game {
         self.look(group).await;
     }
 
-    /// A topic is deleted in the name server alone, and its broker repeats itself.
+    /// A topic is deleted only in the name server, and its broker repeats its registration.
     pub(crate) async fn delete_and_repeat(&mut self) {
         let Some((group, at)) = self.some(Group::contributor) else { return };
         let of = &self.groups[group];
@@ -197,14 +197,14 @@ impl Game {
         let request = of.registration(at);
         self.say(group, at, request).await;
         self.differs_in_route(&WIPED_STAYS, name).await;
-        // Changed in all topics, it is the same on both again.
+        // Change every topic, so that both name servers have the same tables again.
         self.groups[group].touch_all();
         self.groups[group].bump();
         self.register(group, at).await;
         self.sync(group, at).await;
     }
 
-    /// 322, true or not, one-way or not; or 904.
+    /// Sends `QUERY_DATA_VERSION` or `BROKER_HEARTBEAT`, sometimes with wrong fields, and sometimes one-way.
     pub(crate) async fn query_or_heartbeat(&mut self) {
         let Some((group, at)) = self.some(Group::up) else { return };
         let of = &self.groups[group];

@@ -19,7 +19,7 @@ const NAMESPACES: [&str; 4] = ["ORDER_TOPIC_CONFIG", "N1", "N2", "never"];
 const VALUES: [&str; 5] = ["four:4;five:8", "", "ä/\"\\\u{1F980}\n", "plain", "true"];
 
 impl Game {
-    /// A request of a tool or a client of some version, either header.
+    /// A request of a tool or a client, with a random version and kind of header.
     pub(crate) fn tool_request(&mut self, code: i32) -> RemotingCommand {
         let version = *self.random.pick(&[317, 400, 401, 409, 479]);
         let header = *self.random.pick(&[HeaderKind::Json, HeaderKind::Json, HeaderKind::Binary]);
@@ -36,7 +36,7 @@ impl Game {
         self.ask(request::GET_ROUTEINFO_BY_TOPIC, &[("topic", topic)]).await
     }
 
-    /// A look at a group, and at one of its topics.
+    /// Compares a group's members, and the route of one of its topics.
     pub(crate) async fn look(&mut self, group: usize) {
         let of = &self.groups[group];
         let topics: Vec<String> = of.topics.keys().chain(of.former.keys()).cloned().collect();
@@ -46,7 +46,7 @@ impl Game {
         self.sides.ask(&self.tool, members_of(cluster, name)).await;
     }
 
-    /// Everything that can be seen.
+    /// Compares all groups, data versions, routes, lists and KV namespaces.
     pub(crate) async fn look_at_all(&mut self) {
         let mut topics: Vec<String> = (0..TOPICS).map(topic_name).collect();
         topics.push("TBW102".to_owned());
@@ -70,7 +70,7 @@ impl Game {
         }
     }
 
-    /// 105 of any topic, in any form, one-way even.
+    /// Asks for the route of a random topic, with random optional fields, and sometimes one-way.
     pub(crate) async fn any_route(&mut self) {
         let names = ["TBW102", "five", "acting", "S-acting", "S-five", "filtered", "ä\"/", ""];
         let topics = Vec::from_iter((0..TOPICS).map(topic_name).chain(names.map(str::to_owned)));
@@ -91,20 +91,19 @@ impl Game {
         }
     }
 
-    /// 901, of a name that may be unknown.
+    /// Asks for the members of a group that may not exist.
     pub(crate) async fn any_group(&mut self) {
         let name = *self.random.pick(&NAMES);
         let cluster = *self.random.pick(&CLUSTERS);
         self.sides.ask(&self.tool, members_of(cluster, name)).await;
     }
 
-    /// 224.
     pub(crate) async fn topics_of_cluster(&mut self) {
         let cluster = *self.random.pick(&CLUSTERS);
         self.ask(request::GET_TOPICS_BY_CLUSTER, &[("cluster", cluster)]).await;
     }
 
-    /// 100, 101, 102 and 219.
+    /// Puts, gets, deletes or lists KV values, depending on `code`.
     pub(crate) async fn kv(&mut self, code: i32) {
         let namespace = *self.random.pick(&NAMESPACES[..3]);
         let key = topic_name(self.random.below(4));
@@ -134,7 +133,7 @@ impl Game {
         }
     }
 
-    /// 205 and 327.
+    /// Wipes or adds a broker's write permission, depending on `code`.
     pub(crate) async fn permission(&mut self, code: i32) {
         let name = *self.random.pick(&NAMES);
         self.ask(code, &[("brokerName", name)]).await;
@@ -143,7 +142,7 @@ impl Game {
         self.look(group).await;
     }
 
-    /// 216, as tools do it: the brokers have deleted it first.
+    /// Deletes a random topic in the name servers and, as tools do, in the brokers too.
     pub(crate) async fn any_deletion(&mut self) {
         let topic = topic_name(self.random.below(TOPICS));
         let cluster = *self.random.pick(&["C1", "C2", "C3", "nowhere", "", ""]);
@@ -159,7 +158,7 @@ impl Game {
         self.ask(request::DELETE_TOPIC_IN_NAMESRV, &fields).await;
     }
 
-    /// Brokers that were there have deleted it, too.
+    /// Drops a deleted topic from the running groups of this cluster. `None` means all clusters.
     pub(crate) fn forget_topic(&mut self, topic: &str, cluster: Option<&str>) {
         for group in &mut self.groups {
             if !group.up().is_empty() && cluster.is_none_or(|cluster| cluster == group.cluster) {
@@ -168,7 +167,7 @@ impl Game {
         }
     }
 
-    /// 217, for some brokers, all known or none.
+    /// Creates a topic on some brokers. Sometimes the request names none, or an unknown one first, and changes nothing.
     pub(crate) async fn any_new_topic(&mut self) {
         let number = self.random.below(TOPICS);
         let topic = topic_name(number);
@@ -201,7 +200,7 @@ impl Game {
         self.sides.ask(&self.tool, request.with_body(body.to_json())).await;
     }
 
-    /// 217 for a topic that exists, at a known broker first, and at an unknown one then.
+    /// Sends `REGISTER_TOPIC_IN_NAMESRV` for an existing topic, with a known broker first and an unknown one second.
     pub(crate) async fn half_known_topic(&mut self) {
         let up = self.groups.iter().find(|group| !group.up().is_empty());
         let Some(name) = up.map(|group| group.name) else { return };
@@ -213,8 +212,8 @@ impl Game {
         self.delete(topic, None).await;
     }
 
-    /// Deletes what operators made at a group, after one name server alone had taken its broker
-    /// away, and those topics or their write permission with it.
+    /// Deletes the topics that operators have created at a group. That is needed after only one name server has removed
+    /// the group's broker, and with it those topics or their write permission.
     pub(crate) async fn clear_operators_topics(&mut self, group: usize) {
         for topic in (0..TOPICS).map(topic_name) {
             if !self.groups[group].topics.contains_key(&topic) {
@@ -225,7 +224,7 @@ impl Game {
         }
     }
 
-    /// Requests that lack something, or have a body that is none.
+    /// Sends an unusual request. Most have a missing or invalid field, or a malformed body.
     pub(crate) async fn nonsense(&mut self) {
         let Some(group) = self.groups.iter().find(|group| !group.up().is_empty()) else { return };
         let at = group.up()[0];
@@ -256,12 +255,11 @@ impl Game {
             20 => self.tool_request(request::GET_TOPICS_BY_CLUSTER),
             _ => only(request::DELETE_TOPIC_IN_NAMESRV, "topic"),
         };
-        // A connection of its own: whoever has said anything of a broker on one that is still open
-        // speaks for that broker.
+        // Use a new connection: an open connection on which any request has named a broker
+        // counts as a connection of that broker.
         self.sides.ask(&client(), request).await;
     }
 
-    /// Nobody knows this code.
     pub(crate) async fn unknown_code(&mut self) {
         let request = self.tool_request(UNKNOWN);
         if self.random.percent(10) {
