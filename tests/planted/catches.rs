@@ -1,4 +1,4 @@
-//! Who catches which bug.
+//! Which test catches which bug.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -9,17 +9,17 @@ use strum::VariantArray;
 
 use crate::programs::{Programs, TestRun};
 
-/// As many tests at once: the machine's processors are few, and some tests have times to keep.
+/// How many tests run at once. The machine has few processors, and some tests have deadlines.
 const AT_ONCE: usize = 2;
 /// Some bugs show only when a race ends in a certain way: a test is tried this many times before it has missed one.
 const TRIES: usize = 4;
 
 #[derive(Debug, Clone, Copy)]
 struct Test {
-    /// Its program.
+    /// The test target that contains it.
     of: &'static str,
     name: &'static str,
-    /// A part of why it fails: any other failure does not count.
+    /// A part of its failure message. Any other failure does not count.
     says: &'static str,
 }
 
@@ -27,7 +27,7 @@ const fn test(of: &'static str, name: &'static str, says: &'static str) -> Optio
     Some(Test { of, name, says })
 }
 
-/// Three real processes.
+/// A test of the cluster suite, which runs real processes.
 const fn cluster(name: &'static str, says: &'static str) -> Option<Test> {
     test("cluster", name, says)
 }
@@ -104,7 +104,7 @@ async fn each_planted_bug_makes_a_test_fail_that_passes_without_it() {
     let programs = &Programs::build(&targets.collect());
 
     let (mut rows, mut wrong) = (BTreeMap::new(), Vec::new());
-    // The simulation goes through its own list, and tells of each which seed found it.
+    // The simulation goes through its own list of bugs, and prints for each the seed that found it.
     let TestRun { said, tail, .. } = programs.run("simulation", &["planted"], None).await;
     for name in Bug::VARIANTS.iter().filter(|bug| by(**bug).is_none()).map(Bug::to_string) {
         let told = format!("{name} found by seed ");

@@ -20,13 +20,13 @@ use crate::support::load::Load;
 
 /// The replica whose applies are slow.
 const SLOW: u64 = 3;
-/// For how long they stand still, again and again, in milliseconds.
+/// Stalls that replica's applies again and again, for this many milliseconds.
 const SLOW_APPLY: &str = "slow-apply=200";
-/// Four at each replica.
+/// Four readers at each replica.
 const READERS: u64 = 12;
-/// Answered by the other two.
+/// How many reads the two replicas that are not slow must answer.
 const READS: u64 = 3000;
-/// Writes are told apart by two numbers below this.
+/// The number of a write is encoded as two digits in this base: the route's counts of read and write queues.
 const BASE: u64 = 1000;
 const DEPOSITIONS: u64 = 4;
 /// Longer than an election takes.
@@ -58,7 +58,7 @@ struct Seen {
     by_slow: AtomicU64,
     by_others: AtomicU64,
     by_resumed: AtomicU64,
-    /// Older than a write that was acknowledged before the read began.
+    /// Reads that were older than a write that was acknowledged before the read began.
     stale: AtomicU64,
 }
 
@@ -118,12 +118,12 @@ async fn watch(
         sleep(AWAY).await;
         let (_, newer) = cluster.leader().await;
         assert!(newer > term, "it was deposed");
-        // Under the new leader.
+        // Wait for a write under the new leader.
         writer.until_more(1).await;
-        // It still thinks that it leads: whatever it answers must be true all the same.
+        // The former leader still thinks that it leads. Its answers must be correct all the same.
         let ask = || seen.read(cluster.http(leader), &seen.by_resumed);
         tokio::join!(join_all((0..8).map(|_| ask())), async { cluster.resume(leader) });
-        // Those that arrived before it learned of its successor may all have been refused.
+        // The reads that arrived before it learned of its successor may all have been refused.
         let answered = || async { ask().await.then_some(()).ok_or("refused") };
         until("an answer of the resumed leader", answered).await;
     }

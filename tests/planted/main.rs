@@ -1,5 +1,5 @@
-//! Do the tests detect bugs? Each bug of `signpost_raft::planted` takes away code that keeps a promise;
-//! planted, it must make a test fail that passes without it, and for the reason given here.
+//! Do the tests detect bugs? Each bug of `signpost_raft::planted` takes away code that keeps a promise.
+//! With the bug switched on, a test that otherwise passes must fail, and for the expected reason.
 //!
 //! ```text
 //! cargo test --workspace --locked --test planted -- --nocapture     the table
@@ -9,12 +9,12 @@
 //!
 //! `catches.rs` lists which test must catch which bug, and the run prints the same as a table.
 //!
-//! A bug in the tables is in the checkers' replay of the log as well: such a one must show in what
+//! A bug in the state machine is also in the checkers' replay of the log. So such a bug must show in what
 //! clients were told (leases, lists, indices), not only in a digest.
 //!
 //! | file | holds |
 //! | --- | --- |
-//! | [`catches`] | who catches which bug; runs it with and without |
+//! | [`catches`] | which test catches which bug; runs each test with and without its bug |
 //! | [`programs`] | the tests' programs: built by cargo, run with a deadline |
 //! | [`linearizable_reads`] | one promise under load with slow applies, with and without its bug |
 

@@ -11,7 +11,7 @@ use signpost_local::process::{PLANTED, Process};
 use signpost_raft::planted::Bug;
 use tokio::time::timeout;
 
-/// Longer than any of them takes on a busy machine.
+/// Longer than any test takes on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(240);
 
 /// Each program by its name: its file, and the directory that cargo would run it in.
@@ -28,7 +28,7 @@ pub(crate) struct TestRun {
 }
 
 impl Programs {
-    /// Has cargo build these, as it has built this one; mostly it has nothing to do.
+    /// Builds these test targets with the same cargo options as this one. Usually they are up to date.
     ///
     /// # Panics
     /// When that fails.
@@ -59,7 +59,7 @@ impl Programs {
         Self(messages.lines().filter_map(program).collect())
     }
 
-    /// Runs one with these arguments and, if any, this bug.
+    /// Runs a test program with these arguments and, if any, this bug.
     ///
     /// # Panics
     /// When there is no such program, or it does not start.
@@ -68,7 +68,7 @@ impl Programs {
             self.0.get(target).unwrap_or_else(|| panic!("no program {target} was built"));
         let log = tempfile::NamedTempFile::new().expect("a temporary file");
         let (mut command, begun) = (Command::new(path), Instant::now());
-        // Whatever is asked for by name runs, also what takes long.
+        // Enable the long tests, so that no requested test is skipped for being long.
         command.args(arguments).current_dir(package).env("SIGNPOST_LONG_TESTS", "1");
         command.env_remove(PLANTED).envs(bug.map(|bug| (PLANTED, bug.to_string())));
         let mut process = Process::start(target, command, log.path()).expect("it starts");

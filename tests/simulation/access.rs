@@ -15,7 +15,7 @@ use tokio::time::{sleep, timeout};
 use crate::faults::Targets;
 use crate::workload::{CLUSTER, Shared};
 
-/// What operators show.
+/// The token with which operators authenticate.
 pub(crate) const ADMIN_TOKEN: &str = "the-simulations-own-token";
 
 /// The variable that chooses `open` or `enforced` for all seeds.
@@ -28,10 +28,10 @@ const MODE_PATIENCE: Duration = Duration::from_secs(10);
 /// Where the stock broker says that it serves. Nothing listens there.
 const UNUSED_PORT: u16 = 10_900;
 
-/// Between two changes of the mode.
+/// The range of the time between two changes of the mode.
 const GAP_MS: (u64, u64) = (3_000, 12_000);
 
-/// How long one lasts.
+/// The range of the time for which access control stays relaxed.
 const HOLD_MS: (u64, u64) = (50, 3_000);
 
 /// Whether this seed has access control enforced.
@@ -74,7 +74,7 @@ pub(crate) async fn intrude_as_stock_broker(clients: Shared, lasts: Duration) {
 pub(crate) struct ModeChanges {
     random: Random,
     next: Duration,
-    /// The operator who makes the latest one.
+    /// The task that makes the latest change.
     operator: Option<JoinHandle<()>>,
 }
 
@@ -90,7 +90,7 @@ impl ModeChanges {
         self.operator.as_ref().is_some_and(|operator| !operator.is_finished())
     }
 
-    /// Begins one if it is due.
+    /// Begins a change of the mode if one is due.
     pub(crate) fn step(&mut self, targets: &mut Targets) {
         let now = targets.world.now();
         if now < self.next || self.is_under_way() {

@@ -24,7 +24,7 @@ pub(crate) struct Cluster {
     nodes: BTreeMap<NodeId, Arc<Node>>,
     /// The replicas that clients know of.
     members: Arc<Mutex<Vec<NodeId>>>,
-    /// Those that never come back.
+    /// The replicas that never come back.
     gone: BTreeSet<NodeId>,
     dir: TempDir,
 }
@@ -32,8 +32,8 @@ pub(crate) struct Cluster {
 impl Cluster {
     /// Starts three replicas, which bootstrap a cluster.
     pub(crate) fn start(world: &mut World, seed: u64) -> Cluster {
-        // All processes draw the same random names, for their clocks stand still. After three names that are taken, the
-        // library would ask for random numbers of the seed, and the run would take another course.
+        // The prefix has the process id: all processes draw the same random names, because their clocks stand still. After
+        // three collisions, `tempfile` would use up random numbers of the seed, and the run would take another course.
         let dir = TempDir::with_prefix(format!("simulation-{}-", std::process::id()))
             .expect("a temporary directory");
         std::fs::write(dir.path().join(SECRETS_KEY_FILE), SECRETS_KEY).expect("a file for the key");
@@ -65,7 +65,7 @@ impl Cluster {
         world.kill(id, death);
     }
 
-    /// Clients no longer ask it.
+    /// Removes a replica from the list that clients know.
     pub(crate) fn forget(&mut self, id: NodeId) {
         self.members.lock().retain(|member| *member != id);
     }
@@ -98,8 +98,8 @@ impl Cluster {
         self.nodes[&id].disk.lock().clone()
     }
 
-    /// Makes a disk well again. If it has failed meanwhile, its replica starts again on what it kept.
-    /// Returns whether it had.
+    /// Ends a disk's faults. If the disk has failed meanwhile, its replica starts again on what the disk kept.
+    /// Returns whether the disk had failed.
     pub(crate) fn heal(&self, world: &mut World, id: NodeId, loss: Loss) -> bool {
         let disk = self.disk(id);
         disk.heal();
@@ -122,7 +122,7 @@ impl Cluster {
         Arc::new(move || members.lock().iter().map(|node| (*node, address(*node))).collect())
     }
 
-    /// The members that are there, or will be.
+    /// The members that run, or will be restarted.
     pub(crate) fn present(&self) -> Vec<NodeId> {
         self.members().into_iter().filter(|id| !self.gone.contains(id)).collect()
     }
@@ -151,7 +151,7 @@ impl Cluster {
         self.members().iter().filter_map(state).collect()
     }
 
-    /// Everything that each replica has applied, in all its lives.
+    /// Everything that each replica has applied, across all its restarts.
     pub(crate) fn journals(&self) -> BTreeMap<NodeId, Vec<JournalRecord>> {
         // A replica that died before it had data has none.
         let nodes = self.nodes.iter().filter(|(_, node)| node.journal.exists());

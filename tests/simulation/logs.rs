@@ -19,7 +19,7 @@ static COMPLAINTS: Mutex<Vec<String>> = Mutex::new(Vec::new());
 /// For each replica, how many reasons it has to log errors: its disk fails, or it is being removed.
 static EXCUSED: Mutex<BTreeMap<HostId, u64>> = Mutex::new(BTreeMap::new());
 
-/// At most this many are kept.
+/// At most this many complaints are kept.
 const KEPT_MAX: usize = 20;
 
 /// Listens from now on, in this whole process. With `RUST_LOG` set, logs are printed as well.
@@ -37,12 +37,12 @@ pub(crate) fn listen() {
     }));
 }
 
-/// Errors of this replica are expected from now on; not so panics.
+/// Errors of this replica are expected from now on. Panics still fail the seed.
 pub(crate) fn excuse(host: HostId) {
     *EXCUSED.lock().entry(host).or_default() += 1;
 }
 
-/// Its errors count again, unless it has another excuse.
+/// Errors of this replica count again, unless it has another excuse.
 pub(crate) fn end_excuse(host: HostId) {
     EXCUSED.lock().entry(host).and_modify(|excuses| *excuses = excuses.saturating_sub(1));
 }

@@ -27,7 +27,7 @@ use crate::network::{HTTP_PORT, PEER_PORT, REMOTING_PORT, http_address, peer_add
 use crate::world::Ended;
 use crate::world::stream::Nic;
 
-/// Those that bootstrap the cluster.
+/// The replicas that bootstrap the cluster.
 pub(crate) const BOOTSTRAPPING: RangeInclusive<NodeId> = 1..=3;
 
 /// The longest election time: the product's default.
@@ -44,7 +44,7 @@ pub(crate) const SECRETS_KEY_FILE: &str = "secrets.key";
 /// All hosts of the simulated network.
 const NETWORK: &str = "10.0.0.0/8";
 
-/// Between two looks whether a replica has data yet, so that it may serve stock programs.
+/// The time between two checks whether a replica is initialized, so that it may serve stock programs.
 const LOOK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// What outlives a replica's process.
@@ -55,18 +55,18 @@ pub(crate) struct Node {
     pub(crate) sync_latency: RangeInclusive<Duration>,
     snapshot_every: u64,
     pub(crate) journal: PathBuf,
-    /// Of a replica that joined: who was there then.
+    /// The members at the time when this replica joined. `None` for a replica that bootstraps the cluster.
     joins: Option<Vec<NodeId>>,
     starts: AtomicU64,
     /// Ends the process gracefully.
     pub(crate) stop: Mutex<CancellationToken>,
-    /// Only looked at from outside; a process that crashed leaves nothing behind in here.
+    /// Lets the simulation inspect the service. It is weak, so that it keeps nothing of a crashed process alive.
     service: Mutex<Weak<NameService>>,
 }
 
 impl Node {
     pub(crate) fn new(id: NodeId, seed: u64, joins: Option<Vec<NodeId>>, dir: &Path) -> Node {
-        // All replicas of a run draw the same here.
+        // All replicas of a run draw the same values here.
         let mut random = Random::fork(seed, 1);
         let sync_latency = Duration::ZERO..=Duration::from_millis(*random.pick(&[1, 5, 20]));
         let snapshot_every = *random.pick(&SNAPSHOT_EVERY_ENTRIES);
@@ -81,7 +81,7 @@ impl Node {
         self.service.lock().upgrade()
     }
 
-    /// One life of the replica's process. Ends when it is asked to, or when the replica cannot go on.
+    /// Runs the replica's process until it is asked to stop, or the replica cannot go on.
     pub(crate) async fn run(self: Arc<Self>, nic: Nic) -> Ended {
         let start = self.starts.fetch_add(1, Ordering::Relaxed);
         let chance = Random::fork(self.seed, 1_000 * self.id + start).next();

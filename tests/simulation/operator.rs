@@ -15,10 +15,10 @@ use crate::workload::Shared;
 
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// Between two attempts.
+/// The pause between two attempts.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Makes one `POST` at this replica, whatever comes of it.
+/// Makes one `POST` at this replica, and ignores the outcome.
 pub(crate) async fn post(clients: Shared, at: NodeId, path: impl Into<String>, body: Value) {
     ask(&mut admin(&clients).caller(), at, Request::new(Method::POST, path, Some(body))).await;
 }

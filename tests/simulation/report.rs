@@ -1,4 +1,4 @@
-//! What has happened in a seed and what it found, and running seeds each in a process of its own.
+//! The report of a seed, with its counters and violations. Also runs each seed in a process of its own.
 
 use std::fmt;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
@@ -15,7 +15,7 @@ use signpost_chaos::history::{Call, Operation, Outcome};
 use signpost_chaos::verdict::Counters;
 use signpost_namesrv::routes::command::{RouteCommand, RouteOutcome};
 
-/// The seed that a process runs.
+/// The environment variable with the seed that a process runs.
 pub(crate) const SEED: &str = "SIGNPOST_SEED";
 
 /// Begins the line on which a process reports.
@@ -52,7 +52,7 @@ impl fmt::Display for Report {
 }
 
 /// Runs seeds, each in its own process, as many at once as there are processors. `told` is called with
-/// each as it ends; `false` from it ends the rest.
+/// each report as it arrives. If it returns `false`, no further seed is started.
 pub(crate) fn each_in_its_process(
     seeds: Range<u64>,
     environment: &[(&str, &str)],
@@ -129,7 +129,7 @@ pub(crate) fn count_entries(evidence: &Evidence, truth: &Truth, counters: &mut C
     counters.add("log entries", indices.len() as u64);
     let expiries = truth.entries().filter(|(_, entry)| entry.outcome == RouteOutcome::Expired);
     counters.add("expiries", expiries.count() as u64);
-    // A replica that went over entries without applying them was sent a snapshot.
+    // A replica whose journal skips entries was sent a snapshot.
     for pair in evidence.journals.values().flat_map(|journal| journal.windows(2)) {
         let next = indices.get(indices.partition_point(|index| *index <= pair[0].index));
         counters.add("snapshots installed", next.is_some_and(|next| *next < pair[1].index).into());

@@ -1,5 +1,5 @@
-//! One seed: builds the cluster, lets clients and faults loose on it for 60 virtual seconds, heals it,
-//! cuts the power of all, and judges.
+//! One seed: builds the cluster, runs clients and injects faults for 60 virtual seconds, ends the faults,
+//! cuts the power of all replicas, and judges.
 
 use std::ops::Range;
 use std::sync::atomic::Ordering;
@@ -27,7 +27,7 @@ use crate::{access, group, logs};
 
 const CLIENTS: u64 = 5;
 
-/// A file to write the history of a seed to.
+/// The environment variable that names a file for the history of a seed.
 const HISTORY: &str = "SIGNPOST_HISTORY";
 
 /// How long clients work and faults are injected.
@@ -47,11 +47,11 @@ const LAST_POWER_CUT: Duration = Duration::from_millis(59_000);
 /// Claim 10: ten election times after the last fault all is well.
 const REST_WITHIN: Duration = ELECTION_MAX.saturating_mul(10);
 
-/// This long after the last fault all replicas have the same state and answer linearizable reads. That takes longer, because
-/// a connection to a machine that lost its power must be found dead first. Each run counts how long it really took.
+/// This long after the last fault all replicas have the same state and answer linearizable reads. It exceeds `REST_WITHIN`,
+/// because a connection to a machine that lost its power must be found dead first. Each run counts how long it really took.
 const REST_AT_LAST: Duration = Duration::from_secs(20);
 
-/// Over slow links [`REFUSED`] is the grace, a log entry's syncs, and this many messages, one after the other.
+/// Over slow links a removal may take longer than [`REFUSED`]: the grace, an entry's syncs, and this many messages in turn.
 const GRACE_AND_SYNCS: Duration = Duration::from_millis(1_200);
 const MESSAGES_UNTIL_GONE: u32 = 16;
 
@@ -84,7 +84,7 @@ struct Running {
     steady: Steady,
     /// The longest time that a message takes while all is well.
     latency: Duration,
-    /// What must not have happened.
+    /// Violations that the run itself has noticed, such as a replica that ended unexpectedly.
     wrong: Vec<String>,
 }
 
@@ -155,7 +155,7 @@ impl Running {
         Ok(())
     }
 
-    /// Has access control set up. Then come those whom it is to keep out.
+    /// Has an operator enforce access control, and then starts the intruders.
     fn enforce_access(&mut self) -> Result<(), String> {
         let operator = self.targets.spawn(access::enforce(self.targets.clients.clone()));
         while !operator.is_finished() {
@@ -276,7 +276,7 @@ impl Running {
                 counters.add("messages that a group acknowledged", logs.count());
             }
         }
-        // Here a search that is cut short fails as well: a seed's histories are small.
+        // A search for a linearization that is cut short fails the seed too, because a seed's histories are small.
         let mut violations = [results.violations, results.unknown].concat();
         violations.extend(self.wrong.into_iter().map(|why| Violation::new("run", why)));
         Report { seed: self.seed, counters, violations, fingerprint: fingerprint(&evidence) }
@@ -287,7 +287,7 @@ impl Running {
 const RECOVERY: Duration = Duration::from_millis(1_500);
 
 /// The times so far in which the cluster was steady, as claim 8 means it: one leader that a quorum hears, with a clock
-/// that is right and a mass-expiry brake that does not hold. It is looked at so often that no fault passes unseen.
+/// that is right and a mass-expiry brake that does not hold. The cluster is sampled so often that no fault is missed.
 #[derive(Default)]
 struct Steady {
     /// The last moment that was not steady.
@@ -297,7 +297,7 @@ struct Steady {
 }
 
 impl Steady {
-    /// Records the present state. `disturbed`: a fault goes on that may cost the leader its quorum, or nobody is removed.
+    /// Records the present state. `disturbed`: an active fault may cost the leader its quorum, or the brake holds.
     fn look(&mut self, now: Duration, leader: Option<(Term, NodeId)>, disturbed: bool) {
         if disturbed || leader.is_none() || leader != self.leader {
             self.disturbed = now;

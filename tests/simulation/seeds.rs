@@ -1,6 +1,6 @@
 //! Deterministic simulation: the real `signpost-raft` and `signpost-namesrv` on a simulated network,
 //! disk and clock, with randomness from a seed. Three replicas, five clients over HTTP, 60 virtual
-//! seconds of faults of some thirty kinds; claims 1 to 4, 7 and 9 of docs/GUARANTEES.md (and, at the
+//! seconds of faults of some thirty kinds; claims 1 to 4 and 7 to 9 of docs/GUARANTEES.md (and, at the
 //! end of each run, 10) are checked.
 //!
 //! ```text
@@ -18,9 +18,9 @@
 //! A seed takes 3 to 8 CPU seconds in a debug build, depending on the machine, and a quarter of that in a
 //! release build. So the long run is made with `--release`.
 //!
-//! A seed repeats to the byte: one process runs one seed, on one thread, and what hash maps and tokio
-//! ask the system for (their own seeds) is answered from it, by `mad-turmoil`, which takes the place of
-//! the C library's `getrandom` in this program. `repeats` measures it, and every run of the usual seeds
+//! A seed repeats byte for byte. One process runs one seed, on one thread. Hash maps and tokio ask the
+//! system for their own seeds, and get numbers derived from this one, because `mad-turmoil` replaces
+//! the C library's `getrandom` in this program. `repeats` checks that, and every run of the usual seeds
 //! runs one of them twice. Debug and release builds take the same course; other code, also of a
 //! dependency, may take another. `mad-turmoil` stops the system's clock as well, which the test harness
 //! cannot do without; so this program has a `main` of its own.
@@ -69,7 +69,7 @@ use signpost_testkit::random::number_from;
 use self::report::{MARK, Report, SEED, each_in_its_process};
 
 const SEEDS: &str = "SIGNPOST_SEEDS";
-/// Where the seeds end that `cargo test` has time for.
+/// Plain `cargo test` runs the seeds below this one.
 const SHORT_END: u64 = 9;
 
 /// What each seed must have seen, or it proves little.
@@ -83,8 +83,8 @@ const LEAST_OF_EACH: [Required; 7] = [
     ("local reads", 50),
 ];
 
-/// And all together, if they are as many as usual. Counted from what happened, not from what was
-/// meant to: a paused leader, say, counts when another one led by the time it went on.
+/// What the usual 128 seeds must have seen together. Effects are counted, not attempts: for example,
+/// a paused leader counts only if another replica led by the time it was resumed.
 const LEAST_OF_ALL: [Required; 42] = [
     ("operations", 100_000),
     ("faults", 2_000),
@@ -134,7 +134,7 @@ fn main() -> ExitCode {
     if let Some(seed) = number_from(SEED) {
         return one(seed);
     }
-    // These two are asked for by their names only.
+    // `repeats` and `planted` run only when they are named.
     let (name, test): (_, fn() -> _) = match Arguments::from_args().filter.as_deref() {
         Some("repeats") => ("repeats", repeats),
         Some("planted") => ("planted", planted),
@@ -145,8 +145,8 @@ fn main() -> ExitCode {
 
 /// Runs one seed in this process.
 fn one(seed: u64) -> ExitCode {
-    // A thread seeds its hash maps once, and counts them: those of a filter of logs, made on this thread,
-    // would give all that follow another order.
+    // A thread seeds its hash maps once, and derives each further map's keys from a counter. If the log filter's maps
+    // were made on this thread, they would change the iteration order of all later maps.
     std::thread::spawn(logs::listen).join().expect("nothing in it panics");
     mad_turmoil::rand::set_rng(StdRng::seed_from_u64(seed));
     let report = run::run(seed);
@@ -155,7 +155,7 @@ fn one(seed: u64) -> ExitCode {
     if report.violations.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// Runs many, and judges them one by one and together.
+/// Runs many seeds, and judges them one by one and together.
 fn seeds() -> Result<(), String> {
     world::proof::all();
     let is_chosen = [SEEDS, access::CHOICE].iter().any(|name| std::env::var(name).is_ok());
@@ -183,9 +183,9 @@ fn fault_of(report: &Report) -> Option<String> {
     Some(format!("{}: {report}", short.first()?))
 }
 
-/// Each planted bug is found by a checker, within this many seeds. Only a debug build has them.
+/// A checker must find each of these planted bugs within 200 seeds. Only a debug build has planted bugs.
 fn planted() -> Result<(), String> {
-    // By more than the replicas' own complaints: a checker must see it in what clients were told,
+    // The replicas' own errors do not count: a checker must see the bug in what clients were told,
     // in the journals, or in the tables.
     let bugs = [
         (Bug::AcknowledgeBeforeSync, &["agreement", "answers", "durability"][..]),
@@ -201,7 +201,7 @@ fn planted() -> Result<(), String> {
     for (bug, checkers) in bugs {
         let counts = |found: &&Violation| checkers.contains(&found.check.as_str());
         let by_checker = |report: &Report| report.violations.iter().find(counts).cloned();
-        // With access control other seeds would find it, and perhaps later.
+        // With access control other seeds would find the bug, and perhaps later.
         let environment = [("SIGNPOST_PLANTED", &*bug.to_string()), (access::CHOICE, "open")];
         let reports =
             each_in_its_process(1..201, &environment, |report| by_checker(report).is_none());

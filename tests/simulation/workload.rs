@@ -172,7 +172,8 @@ impl Client {
     }
 }
 
-/// A replica that has nobody to ask is left soon, and slow ones get more time after that.
+/// An attempt's timeout, and the pause after it. Early attempts soon give up on a replica that cannot reach a leader.
+/// Later attempts give slow replicas more time.
 fn backoff(attempt: u32, _: &mut Random) -> (Duration, Duration) {
     (Duration::from_millis(300) * attempt.min(3), Duration::from_millis(10) * attempt.min(10))
 }

@@ -1,8 +1,8 @@
-//! One replica's clock after the other is quick or slow for a while, or jumps ahead.
+//! The clock of one replica at a time runs fast or slow for a while, or jumps ahead.
 //!
-//! A quick one may end leases early by what its rate is off (claim 7 is bound to it), and leases are
-//! judged so.
-//! A jump changes no rate. It breaks the leader's run of rounds, and all leases get their full ttl again.
+//! A fast clock may end leases early in proportion to its error (claim 7 depends on the rate), and the check of leases
+//! allows for that.
+//! A jump changes no rate. It interrupts the leader's series of read-index rounds, so all leases get their full ttl again.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use signpost_raft::machine::NodeId;
 use super::Targets;
 use crate::world::USUAL_RATE;
 
-/// The quickest is this much too quick.
+/// The fastest clock runs this many percent too fast.
 pub(crate) const QUICK_PERCENT: u32 = 10;
 const RATES: [u64; 4] = [900, 990, 1_010, 1_100];
 
@@ -20,14 +20,14 @@ const GAP_MS: (u64, u64) = (1_000, 6_000);
 const HOLD_MS: (u64, u64) = (1_000, 6_000);
 const JUMP_MS: (u64, u64) = (1_000, 30_000);
 
-/// Whoever looks at the clocks does so within this time.
+/// For this long after a jump the clocks count as wrong, so that a caller who polls cannot miss the jump.
 const SEEN_WITHIN: Duration = Duration::from_millis(100);
 
 pub(super) struct Clocks {
     random: Random,
     next: Duration,
     wrong: Option<(NodeId, Duration)>,
-    /// When one has jumped last.
+    /// When a clock last jumped.
     jumped: Option<Duration>,
 }
 
@@ -52,13 +52,13 @@ impl Clocks {
             self.jumped = Some(now);
             return targets.counters.add_fault("clock jump");
         }
-        // Until it ends, or its process does.
+        // The rate holds until the fault ends, or the replica's process does.
         targets.world.set_rate(victim, *self.random.pick(&RATES));
         self.wrong = Some((victim, now + self.random.millis(HOLD_MS.0, HOLD_MS.1)));
         targets.counters.add_fault("clock rate");
     }
 
-    /// One is quick or slow now, or has just jumped.
+    /// Whether a clock runs fast or slow now, or has just jumped.
     pub(super) fn are_wrong(&self, now: Duration) -> bool {
         self.wrong.is_some() || self.jumped.is_some_and(|at| now < at + SEEN_WITHIN)
     }

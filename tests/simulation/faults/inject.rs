@@ -103,7 +103,7 @@ impl Faults {
         }
     }
 
-    /// Those that keep what a disk promises: a prefix of what was written.
+    /// Picks a kind of loss that keeps what a disk promises: a prefix of what was written survives.
     fn loss(&mut self) -> Loss {
         *self.random.pick(&[Loss::Lost, Loss::Kept, Loss::Prefix])
     }
@@ -119,7 +119,7 @@ impl Faults {
 }
 
 fn freeze(world: &mut World, nodes: Vec<NodeId>) -> Course {
-    // One that is down at this moment has nothing to freeze.
+    // A replica that is down at this moment has no process to freeze.
     let nodes: Vec<NodeId> = nodes.into_iter().filter(|node| world.is_alive(*node)).collect();
     nodes.iter().for_each(|node| world.freeze(*node));
     Course::Frozen(nodes)

@@ -10,12 +10,12 @@ macro_rules! kinds {
         impl FaultKind {
             pub(super) const ALL: &[FaultKind] = &[$(FaultKind::$kind,)*];
 
-            /// As it is counted.
+            /// The name under which this kind is counted.
             pub(crate) fn name(self) -> &'static str {
                 match self { $(FaultKind::$kind => $name,)* }
             }
 
-            /// How long it lasts, in milliseconds: from, and to.
+            /// How long the fault lasts, in milliseconds: at least, and at most.
             pub(super) fn holds_ms(self) -> (u64, u64) {
                 match self { $(FaultKind::$kind => ($from, $to),)* }
             }
@@ -32,29 +32,28 @@ kinds! {
     MajorityKilled = "majority killed", 50 .. 1200;
     /// All crash at once, and what was not synchronised is lost.
     PowerCut = "power cut", 50 .. 1000;
-    /// One after the other stops gracefully and starts again.
+    /// One replica after the other stops gracefully and starts again.
     RollingRestart = "rolling restart", 6000 .. 8000;
-    /// An operator hands leadership to another one.
+    /// An operator hands leadership to a follower.
     Transfer = "leader transfer", 200 .. 600;
-    /// The leader does nothing for longer than an election takes.
+    /// The leader is frozen for longer than an election takes.
     LeaderPaused = "leader paused", 700 .. 2000;
-    /// The same for a moment that no election fits in.
+    /// The leader is frozen for a time that is too short for an election.
     LeaderPausedShortly = "leader paused shortly", 40 .. 250;
-    /// A follower does nothing.
     FollowerPaused = "follower paused", 300 .. 1500;
-    /// All but one follower do nothing.
+    /// The leader and as many followers as make a majority are frozen.
     MajorityPaused = "majority paused", 300 .. 1500;
-    /// No replica reaches the leader, nor it them; clients reach all.
+    /// The leader is cut off from the other replicas in both directions. Clients reach all replicas.
     LeaderIsolated = "leader isolated", 400 .. 2000;
-    /// The same, but for a moment.
+    /// Like `LeaderIsolated`, but only for a moment.
     LeaderIsolatedShortly = "leader isolated shortly", 50 .. 400;
-    /// The same for a follower.
+    /// Like `LeaderIsolated`, but for a follower.
     FollowerIsolated = "follower isolated", 50 .. 1500;
-    /// What the leader sends to its peers waits.
+    /// What the leader sends to its peers is held back.
     LeaderMute = "leader mute", 50 .. 1500;
-    /// What its peers send to the leader waits.
+    /// What its peers send to the leader is held back.
     LeaderDeaf = "leader deaf", 50 .. 1500;
-    /// What its peers send to a follower waits.
+    /// What its peers send to a follower is held back.
     FollowerDeaf = "follower deaf", 50 .. 1500;
     /// A firewall rule closes and refuses the connections between the leader and one follower.
     FollowerRefused = "follower refused", 50 .. 1500;

@@ -1,4 +1,4 @@
-//! A replica is lost for ever, or sent away while it lives, and another one takes its place; while
+//! A replica is lost for ever, or removed while it runs, and another one takes its place. Meanwhile
 //! other faults go on.
 
 use std::time::Duration;
@@ -12,10 +12,10 @@ use super::Targets;
 use crate::world::Death;
 use crate::{logs, operator};
 
-/// This percentage of runs have one.
+/// This percentage of runs replace a replica.
 const RUNS_PERCENT: u64 = 50;
 
-/// When it begins.
+/// The range of the time at which the replacement begins.
 const BEGINS_MS: (u64, u64) = (4_000, 40_000);
 
 /// How long a replica on a torn disk may take to refuse it.
@@ -51,7 +51,7 @@ impl Replacement {
         match self.progress {
             Progress::Due(at) if at <= now && may_begin => self.begin(targets),
             Progress::Opening { old, until } if until <= now => {
-                // Whether it has noticed or not: nobody trusts that disk again.
+                // The torn disk is never used again, whether or not the replica has noticed the damage.
                 targets.cluster.kill_forever(&mut targets.world, old, Death::Killed);
                 self.work(targets, old, true);
             }

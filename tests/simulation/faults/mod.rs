@@ -6,9 +6,9 @@
 //! | --- | --- |
 //! | [`kind`] | the kinds of faults of the cluster |
 //! | [`inject`] | how each kind begins |
-//! | [`clocks`] | clocks that are quick, slow, or jump |
+//! | [`clocks`] | clocks that run fast or slow, or jump |
 //! | [`stock`] | stock brokers die, and their connections close |
-//! | [`members`] | a replica is lost, or sent away, and another takes its place |
+//! | [`members`] | a replica is lost or removed, and another takes its place |
 
 mod clocks;
 mod inject;
@@ -36,7 +36,7 @@ use crate::workload::{CLIENTS_HOST, Shared};
 use crate::world::net::HostId;
 use crate::world::{Death, World};
 
-/// Between two faults; short enough, at times, to begin before the cluster has recovered.
+/// The time between two faults. It is sometimes so short that a fault begins before the cluster has recovered.
 const GAP_MS: (u64, u64) = (50, 1_200);
 
 /// These kinds come twice as often as the others.
@@ -54,11 +54,11 @@ const FLAP_MS: (u64, u64) = (100, 500);
 /// these brokers register more often.
 const HALF_OPEN_FOR: Duration = Duration::from_secs(5);
 
-/// Between two replicas of a rolling restart.
+/// The pause between two replicas of a rolling restart.
 const ROLL_MS: (u64, u64) = (0, 500);
 
 /// In one run of [`GENTLE_EVERY`] the faults of the cluster are rare, clocks are right, and the mass-expiry brake never holds:
-/// what is promised for steady times needs some.
+/// the promises for steady times can be checked only if there are such times.
 pub(crate) fn is_gentle(seed: u64) -> bool {
     seed % GENTLE_EVERY == 1
 }
@@ -101,7 +101,7 @@ enum Course {
         cut: bool,
         next: Duration,
     },
-    /// These are still to be restarted; one may be stopping. If it is not done when the fault ends, it is killed.
+    /// The replicas in `left` are still to be restarted. One that is still `stopping` when the fault ends is killed.
     Rolling {
         left: Vec<NodeId>,
         stopping: Option<NodeId>,
@@ -113,13 +113,13 @@ struct Active {
     kind: FaultKind,
     until: Duration,
     course: Course,
-    /// Term and number of the leader when it began.
+    /// Term and number of the leader when the fault began.
     leader: Option<(Term, NodeId)>,
 }
 
 pub(crate) struct Faults {
     random: Random,
-    /// Kinds still to come before any comes again.
+    /// The kinds that are still to come before the list of kinds is shuffled again.
     deck: Vec<FaultKind>,
     gap_ms: (u64, u64),
     next: Duration,
@@ -179,8 +179,8 @@ impl Faults {
         !self.replacement.is_under_way() && !self.modes.is_under_way()
     }
 
-    /// Whether something goes on that may cost this leader its quorum or its sense of time. One follower that
-    /// is away does not.
+    /// Whether a fault is active that may cost this leader its quorum, or make its clock wrong. One follower that
+    /// is away does not count.
     pub(crate) fn disturb(&self, now: Duration, leader: Option<(Term, NodeId)>) -> bool {
         let one_away = |active: &Active| {
             matches!(active.kind, FaultKind::FollowerAway | FaultKind::FollowerKilled)
@@ -199,7 +199,7 @@ impl Faults {
         self.inject(FaultKind::PowerCut, targets);
     }
 
-    /// Ends the faults that there are, but for changes that operators make.
+    /// Ends all active faults, except for changes that operators are making.
     pub(crate) fn heal(&mut self, targets: &mut Targets) {
         self.end(targets);
         self.clocks.heal(targets);
@@ -253,7 +253,7 @@ impl Faults {
         tracing::info!(fault = kind.name(), deposed, "fault ends");
     }
 
-    /// Does what the fault that there is does while it lasts.
+    /// Advances the active fault if it has several steps: flapping, or a rolling restart.
     fn go_on(&mut self, targets: &mut Targets) {
         let Some(active) = &mut self.active else { return };
         let Targets { world, cluster, .. } = targets;
@@ -283,7 +283,7 @@ impl Faults {
     }
 }
 
-/// The effect of a fault, by the name that a run must have covered.
+/// The name of the coverage counter for a fault's effect, if it has one.
 fn effect(kind: FaultKind, struck_a_leader: bool, deposed_it: bool) -> Option<&'static str> {
     Some(match kind {
         FaultKind::LeaderKilled | FaultKind::MajorityKilled if struck_a_leader => "leader killed",

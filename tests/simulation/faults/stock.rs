@@ -17,7 +17,7 @@ use crate::workload::{CLUSTER, Shared};
 const BROKERS: u64 = 3;
 const FIRST_PORT: u16 = 10_911;
 
-/// Between two faults.
+/// The time between two faults.
 const GAP_MS: (u64, u64) = (500, 4_000);
 
 /// How long a broker is away: not long enough to be missed, or longer than its lease.
@@ -26,7 +26,7 @@ const AWAY_MS: [(u64, u64); 2] = [(10, 500), (1_500, 9_000)];
 /// How long the list of brokers is read after a broker's death, and how often.
 const WATCHED: Duration = Duration::from_secs(3);
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
-/// Clients of other kinds have other numbers.
+/// The first client numbers of stock brokers and of watchers. They do not overlap with those of other clients.
 const FIRST_CLIENT: u64 = 1_000;
 const WATCHERS: u64 = 2_000;
 
@@ -47,7 +47,7 @@ pub(super) struct StockBrokers {
 }
 
 impl StockBrokers {
-    /// They start when the first fault may begin.
+    /// The brokers start at `first`, when the first fault may begin.
     pub(super) fn new(seed: u64, first: Duration) -> StockBrokers {
         StockBrokers {
             random: Random::fork(seed, 8),
@@ -81,7 +81,7 @@ impl StockBrokers {
         targets.counters.add_fault("broker killed");
     }
 
-    /// Starts those whose time away is over by then.
+    /// Starts the brokers that are due to be back at or before `by`.
     pub(super) fn start(&mut self, targets: &mut Targets, by: Duration) {
         for (&number, _) in self.away.iter().filter(|(_, until)| **until <= by) {
             let (kill, (close, closings)) = (CancellationToken::new(), watch::channel(()));

@@ -40,7 +40,7 @@ pub(super) struct MemberState {
     pub(super) epoch: i32,
     pub(super) master: Option<Master>,
     pub(super) is_frozen: bool,
-    /// From the other members. It still reaches the replicas.
+    /// Whether it is cut off from the other members. It still reaches the replicas.
     pub(super) is_cut_off: bool,
 }
 
@@ -90,7 +90,7 @@ impl Logs {
         }
     }
 
-    /// A master writes a message, the slaves that follow it copy its log, and it acknowledges what all have that count.
+    /// A master writes a message, its slaves copy its log, and it acknowledges what all members in `counted` have.
     pub(super) fn step(&mut self, number: usize) {
         let member = &mut self.members[number];
         let Some(mut master) = member.master.take() else { return };
@@ -117,7 +117,7 @@ impl Logs {
         (self.members[number].log, self.members[number].master) = (log, Some(master));
     }
 
-    /// The in-sync set that a master asks for now, with the epoch of the one that it knows. From now on it counts.
+    /// The in-sync set that a master asks for now, with the epoch of the set that it knows. Adds its members to `counted`.
     pub(super) fn wanted(&mut self, number: usize) -> Option<InSyncSet> {
         let master = self.members[number].master.as_mut().filter(|master| master.steps > 0)?;
         let keeps_up = |id: &u64, (messages, step): &(usize, u64)| {
@@ -180,7 +180,7 @@ fn of_messages(logs: &Logs, unrecorded: &BTreeSet<i32>) -> Vec<String> {
         if logs.masters[..number].iter().any(|(other, _)| other == epoch) {
             wrong.push(format!("two processes were the master in epoch {epoch}"));
         }
-        // Before the first record an empty log may pass, and then the earlier messages are lost (docs/GROUPS.md).
+        // Before the logs are first recorded, an empty one may be elected, which loses earlier messages (docs/GROUPS.md).
         let emptied =
             logs.masters.iter().filter(|(of, log)| log.is_empty() && unrecorded.contains(of));
         let since = emptied.map(|(of, _)| *of).filter(|of| of <= epoch).max().unwrap_or(0);

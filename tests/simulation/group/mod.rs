@@ -26,7 +26,7 @@ use crate::operator;
 
 /// The brokers' name.
 const NAME: &str = "group";
-/// Between two faults of members, and how long one lasts. So they overlap at times.
+/// The time between two faults of members, and how long one lasts. With these ranges faults sometimes overlap.
 const GAP_MS: (u64, u64) = (500, 5_000);
 const HOLDS_MS: (u64, u64) = (20, 4_000);
 /// The first stream of random numbers for processes. Others have lower ones.
@@ -37,7 +37,7 @@ pub(crate) struct BrokerGroup {
     random: Random,
     logs: Arc<Mutex<Logs>>,
     processes: [Option<AbortOnDropHandle<()>>; MEMBERS],
-    /// When each member is well again. `None` means that it is.
+    /// When each member's fault ends. `None` means that it has no fault.
     until: [Option<Duration>; MEMBERS],
     /// The log that a member was started without, and when its volume is mounted again.
     unmounted: [Option<(Vec<Message>, Duration)>; MEMBERS],
@@ -111,7 +111,7 @@ impl BrokerGroup {
         self.logs().end_process(number);
     }
 
-    /// Ends the faults whose time is over by then.
+    /// Ends the faults that are due to end at or before `by`.
     pub(crate) fn heal(&mut self, targets: &mut Targets, by: Duration) {
         for number in 0..MEMBERS {
             // A member that has copied a master's log meanwhile keeps that one.

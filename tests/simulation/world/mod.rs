@@ -1,8 +1,8 @@
 //! A small world on one thread: hosts with clocks of their own, and a network between them.
 //!
 //! Each host has its own tokio runtime with a paused clock. A step moves the world's time on by one
-//! tick: what has arrived by then is delivered, and each host runs until its own clock says what the
-//! world's says, or what its clock makes of it. A frozen host does nothing, as after SIGSTOP; when it
+//! tick: what has arrived by then is delivered, and each host runs until its own clock has advanced by
+//! one tick, scaled by that clock's rate. A frozen host does nothing, as after SIGSTOP; when it
 //! thaws its clock jumps by all that it missed, and its timers fire before the messages that waited,
 //! or after them.
 //!
@@ -38,7 +38,7 @@ pub(crate) fn running() -> HostId {
     RUNNING.load(Ordering::Relaxed)
 }
 
-/// How a life ends from outside.
+/// How a fault ends a host's process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Death {
     /// The process is killed; its kernel closes its connections.
@@ -47,7 +47,7 @@ pub(crate) enum Death {
     PowerCut,
 }
 
-/// What a program ends with by itself.
+/// The result of a program that ends by itself.
 pub(crate) type Ended = Result<(), String>;
 
 /// All hosts, and the network between them.
@@ -67,7 +67,7 @@ impl World {
         World { now: Duration::ZERO, tick, hosts: BTreeMap::new(), net, random }
     }
 
-    /// Since it began.
+    /// The time since the world began.
     pub(crate) fn now(&self) -> Duration {
         self.now
     }
@@ -93,7 +93,7 @@ impl World {
         self.hosts[&id].runtime.spawn(work)
     }
 
-    /// Ends a host's life, if it has one.
+    /// Ends a host's process, if it has one.
     pub(crate) fn kill(&mut self, id: HostId, death: Death) {
         RUNNING.store(id, Ordering::Relaxed);
         if death == Death::PowerCut {
@@ -118,7 +118,7 @@ impl World {
         self.net.state().host(id).frozen = true;
     }
 
-    /// Lets it go on.
+    /// Resumes a frozen host, as SIGCONT does.
     pub(crate) fn thaw(&mut self, id: HostId) {
         let timers_first = self.random.percent(50);
         let mut state = self.net.state();
@@ -128,12 +128,12 @@ impl World {
         }
     }
 
-    /// Sets the rate of its clock, in thousandths of the world's.
+    /// Sets the rate of a host's clock, in thousandths of the world's.
     pub(crate) fn set_rate(&mut self, id: HostId, permille: u64) {
         self.hosts.entry(id).and_modify(|host| host.rate_permille = permille);
     }
 
-    /// Its clock jumps ahead.
+    /// Makes a host's clock jump ahead.
     pub(crate) fn jump(&mut self, id: HostId, by: Duration) {
         self.hosts.entry(id).and_modify(|host| host.clock_us += by.as_micros() as u64);
     }
@@ -157,15 +157,15 @@ impl World {
 }
 
 impl Drop for World {
-    /// Hosts go before the network that they use.
+    /// Hosts are dropped before the network that they use.
     fn drop(&mut self) {
         let hosts: Vec<HostId> = self.hosts.keys().copied().collect();
         hosts.into_iter().for_each(|id| self.kill(id, Death::PowerCut));
     }
 }
 
-/// A host that is so far behind its clock finds that it has jumped: it was frozen, or its clock was
-/// moved. Otherwise its clock passes every millisecond.
+/// A host that is more than this many milliseconds behind its clock sees one jump: it was frozen, or its clock was
+/// moved. Otherwise its clock passes through every millisecond.
 const JUMP: u64 = 20;
 
 /// The rate of a clock that is right, in thousandths.
@@ -180,7 +180,7 @@ struct Process {
     /// The time on its clock, in microseconds since it began; and until which millisecond it has run.
     clock_us: u64,
     ran_ms: u64,
-    /// Whom the messages wake that came while it was frozen; and whether its timers go first.
+    /// The wakers for the messages that came while it was frozen; and whether its timers fire before them.
     woken: Vec<Waker>,
     timers_first: bool,
 }
@@ -202,7 +202,7 @@ impl Process {
         }
     }
 
-    /// Moves the clock on by what a tick of the world is here, and runs until then. Returns how the
+    /// Advances the clock by one tick, scaled by the clock's rate, and runs until then. Returns how the
     /// program ended, if it did.
     fn run(&mut self, tick: Duration, frozen: bool) -> Option<Ended> {
         self.clock_us += tick.as_micros() as u64 * self.rate_permille / 1000;
@@ -238,7 +238,7 @@ impl Process {
     }
 }
 
-/// Lets timers fire that are due, and those run whom they wake.
+/// Lets due timers fire, and lets the tasks that they wake run.
 async fn let_tasks_run() {
     for _ in 0..4 {
         yield_now().await;

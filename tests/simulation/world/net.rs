@@ -32,7 +32,7 @@ const GIVEN_UP_AFTER_MS: (u64, u64) = (200, 3_000);
 /// How often a host without power is tried again.
 const RETRY: Duration = Duration::from_millis(200);
 
-/// How long a segment takes: from, and to, in microseconds.
+/// How long a segment takes, in microseconds: at least, and at most.
 pub(crate) type Latency = (u64, u64);
 
 /// One direction between two hosts.
@@ -51,7 +51,7 @@ pub(crate) struct Link {
 pub(super) enum Item {
     /// The request for a connection to this port.
     Syn(u16),
-    /// The answer to it.
+    /// The answer to a `Syn`.
     Accepted,
     Data(Bytes),
     Fin,
@@ -64,7 +64,7 @@ pub(super) struct Pipe {
     pub(super) to: HostId,
     pub(super) twin: PipeId,
     pub(super) pending: VecDeque<(Duration, Item)>,
-    /// When its latest item arrives; and before which nothing does.
+    /// When the latest item arrives; and the time before which no item arrives.
     pub(super) last: Duration,
     pub(super) not_before: Duration,
     pub(super) bytes: usize,
@@ -84,9 +84,9 @@ pub(super) struct HostState {
     pub(super) life: u64,
     powered: bool,
     pub(super) frozen: bool,
-    /// Whom messages would have woken.
+    /// The wakers that messages would have woken if the host were not frozen.
     pub(super) asleep: Vec<Waker>,
-    /// By the ports on which it listens.
+    /// A backlog for each port on which the host listens.
     pub(super) backlogs: BTreeMap<u16, Backlog>,
 }
 
@@ -114,7 +114,7 @@ pub(super) struct NetworkState {
     pub(super) pipes: BTreeMap<PipeId, Pipe>,
     due: BTreeMap<(Duration, u64), Due>,
     numbers: u64,
-    /// To be woken when nobody holds this state.
+    /// Wakers to be woken after the lock on this state is released.
     woken: Vec<Waker>,
 }
 
@@ -134,8 +134,8 @@ impl NetworkState {
         self.hosts.entry(id).or_default()
     }
 
-    /// Begins another life of a host. The streams of the former one are ignored from now on. Returns what is left of
-    /// that, to be dropped when nobody holds this state.
+    /// Begins the next life of a host. The streams of the former life are ignored from now on. Returns the former state,
+    /// which must be dropped after the lock on this state is released.
     fn next_life(&mut self, id: HostId) -> HostState {
         let HostState { life, powered, .. } = *self.host(id);
         let next = HostState { life: life + 1, powered, ..HostState::default() };
@@ -242,7 +242,7 @@ impl NetworkState {
         self.close(number, |_| {});
     }
 
-    /// A cut link has swallowed something.
+    /// Notes that a cut link holds back an item of this pipe. Some stalled connections are given up later.
     fn stall(&mut self, number: PipeId) {
         if self.stalled.insert(number) && self.random.percent(GIVEN_UP_PERCENT) {
             let after = self.random.millis(GIVEN_UP_AFTER_MS.0, GIVEN_UP_AFTER_MS.1);
@@ -265,7 +265,7 @@ impl NetworkState {
         self.close(number, |_| {});
     }
 
-    /// A link is whole again.
+    /// Schedules the delivery of what a cut link has held back, now that the link works again.
     fn resume(&mut self, from: HostId, to: HostId) {
         for number in self.pipes_over(&[(from, to)]) {
             if !self.stalled.remove(&number) {
@@ -304,7 +304,7 @@ impl Net {
         self.0.lock()
     }
 
-    /// Changes the state, then wakes whom that woke: a waker may drop a stream, which comes back here.
+    /// Changes the state, and wakes tasks only after unlocking it: a waker may drop a stream, which locks the state.
     pub(super) fn change<T>(&self, change: impl FnOnce(&mut NetworkState) -> T) -> T {
         let mut state = self.state();
         let changed = change(&mut state);
@@ -339,12 +339,12 @@ impl Net {
     /// The process has ended, and so have its streams.
     pub(super) fn end_life(&self, id: HostId) {
         let unaccepted = std::mem::take(&mut self.state().host(id).backlogs);
-        // These are closed as the process's others were.
+        // Dropping the unaccepted streams before the next life begins closes them like the process's other streams.
         drop(unaccepted);
         let _former = self.state().next_life(id);
     }
 
-    /// The machine is gone with all that its kernel knew.
+    /// The machine loses its power, and its kernel forgets all connections without closing them.
     pub(super) fn power_off(&self, id: HostId) {
         self.change(|state| {
             state.host(id).powered = false;
@@ -384,7 +384,7 @@ impl Net {
         });
     }
 
-    /// Makes every link as it usually is.
+    /// Resets every link to its normal state.
     pub(crate) fn repair(&self) {
         let mut state = self.state();
         for ((from, to), link) in std::mem::take(&mut state.links) {

@@ -31,7 +31,7 @@ impl Seen {
     }
 }
 
-/// Runs all of them, with several seeds.
+/// Runs all these tests, with several seeds.
 pub(crate) fn all() {
     for seed in 1..=10 {
         for proof in [frozen, cut, refused, deaths, clocks] {
@@ -168,13 +168,13 @@ fn deaths(seed: u64) {
     run(&mut world, 20, &heard);
     let told = run(&mut world, 500, &heard);
     assert!(told.is_empty(), "{told:?}");
-    // Back again it knows nothing of the connection.
+    // After its restart the server knows nothing of the connection.
     world.boot(SERVER, "server", |nic| serve(nic, served));
     let told = run(&mut world, 300, &heard);
     assert!(told.iter().any(|(what, _)| what.contains("connection reset")), "{told:?}");
 }
 
-/// A quick clock is quick, and jumps are seen at once.
+/// A clock runs at the rate that is set, and a jump is seen at once.
 fn clocks(seed: u64) {
     let (mut world, served, _) = pair(seed);
     world.set_rate(SERVER, 1_100);

@@ -11,10 +11,10 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::net::{Backlog, HostId, Item, Net, Pipe, PipeId};
 
-/// Bytes on their way and unread, at most, in a pipe.
+/// The most bytes that a pipe holds, in flight or unread.
 const WINDOW: usize = 64 * 1024;
 
-/// A process's way into the network.
+/// A process's network interface.
 #[derive(Clone)]
 pub(crate) struct Nic {
     pub(super) net: Net,
