@@ -15,7 +15,7 @@ pub(crate) fn identity(name: &str) -> BrokerIdentity {
     BrokerIdentity { cluster: CLUSTER.to_owned(), name: name.to_owned(), id: 0 }
 }
 
-/// The path of its registration.
+/// The HTTP path of the registration of the master of this name.
 pub(crate) fn path(name: &str) -> String {
     format!("/v1/brokers/{CLUSTER}/{name}/0")
 }
@@ -27,7 +27,7 @@ pub(crate) fn registration(name: &str, topics: &[&str]) -> Registration {
     Registration { address: format!("{name}.test:10911"), topics, ..Registration::default() }
 }
 
-/// The same as the `seq`th write of a process.
+/// A [`registration`] that is the `seq`th write of the process with this incarnation.
 pub(crate) fn claimed(name: &str, topics: &[&str], incarnation: u64, seq: u64) -> Registration {
     Registration { incarnation: Some(incarnation), seq: Some(seq), ..registration(name, topics) }
 }
@@ -54,7 +54,7 @@ pub(crate) async fn keep(client: Client, name: &str, topics: &[&str]) -> LeaseKe
     keep_as(client, name, registration(name, topics)).await
 }
 
-/// The same with any registration.
+/// Like [`keep`], with any registration.
 pub(crate) async fn keep_as(client: Client, name: &str, registration: Registration) -> LeaseKeeper {
     let options = LeaseOptions { incarnation: 1, takeover: false, seed: Some(1) };
     let keeper = LeaseKeeper::start(client, identity(name), registration, options);
@@ -75,7 +75,7 @@ pub(crate) async fn status(
     panic!("not within {PATIENCE:?}: {what}; it is {:?}", *status.borrow())
 }
 
-/// Waits until it has renewed `more` times from now on.
+/// Waits until a keeper has renewed `more` times from now on.
 pub(crate) async fn renewed(keeper: &LeaseKeeper, more: u64) -> LeaseStatus {
     let goal = keeper.status().borrow().renewals + more;
     status(keeper, "it has renewed", |status| status.renewals >= goal).await
@@ -86,7 +86,7 @@ pub(crate) async fn listed(client: &Client) -> Vec<BrokerEntry> {
     client.brokers(ReadMode::Linearizable).await.expect("a list").value.brokers
 }
 
-/// Until then every linearizable list of brokers must show this registration. `after` says what kept the lease.
+/// Asserts that every linearizable list of brokers before `until` shows this registration. `after` names what kept it.
 pub(crate) async fn listed_until(
     client: &Client,
     name: &str,
@@ -99,7 +99,7 @@ pub(crate) async fn listed_until(
         let asked = Instant::now();
         let listed = listed(client).await;
         if Instant::now() >= until {
-            // Too late to say; but the first read is soon enough, unless nothing runs.
+            // This read ended too late to prove anything. The first read is in time, unless the machine stalls.
             return;
         }
         let mine = listed.iter().find(|entry| entry.name == name);

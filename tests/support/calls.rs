@@ -37,7 +37,7 @@ pub(crate) async fn done(
     success(ask(client, to, asked).await?)
 }
 
-/// The same for a request without fields whose answer is JSON.
+/// Like [`done`], for a request without fields whose answer is JSON.
 pub(crate) async fn fetch(client: &Client, to: impl Display, code: i32) -> Result<Value, String> {
     let answer = done(client, to, RemotingCommand::request(code)).await?;
     json::parse(&answer.body).map_err(|error| error.to_string())
@@ -84,7 +84,7 @@ pub(crate) async fn messages(
                 messages.extend(found.map_err(|error| error.to_string())?);
             }
             response::PULL_NOT_FOUND => return Ok(messages),
-            // The queue begins later, or ends before.
+            // The queue ends before the requested offset. If it begins after it, the next arm reads on from there.
             response::PULL_OFFSET_MOVED if place.clone()?.next_begin_offset <= next => {
                 return Ok(messages);
             }

@@ -42,9 +42,9 @@ const ALLOWED_ALWAYS: &[&str] = &[
     " WARN signpost_raft::status: no quorum: ",
     "no quorum confirmed this leader for a while: ",
     "no leader speaks to this replica",
-    // Replicas are started again with those that were removed meanwhile.
+    // Replicas are restarted with a `--peers` that still names removed replicas.
     "signpost_raft::lifecycle: --peers names replica",
-    // Of the machine that the tests run on.
+    // These warnings are about the machine that the tests run on.
     "the system allows this process",
     "the network between the replicas is slow",
 ];
@@ -81,7 +81,7 @@ impl Cluster {
         cluster
     }
 
-    /// The same while no other test runs.
+    /// Like `start`, but no other test runs while this cluster exists.
     pub(crate) async fn start_alone(settings: Settings) -> Self {
         let cluster = Self::plan(settings, Box::new(MACHINE.write().await));
         cluster.start_all().await;
@@ -133,17 +133,16 @@ impl Cluster {
         self.local.plan(id).unwrap_or_else(|| panic!("there is no replica {id}"))
     }
 
-    /// Those that run and are not paused.
+    /// The replicas that run and are not paused.
     pub(crate) fn up(&self) -> Vec<u64> {
         self.ids().into_iter().filter(|id| self.local.is_up(*id)).collect()
     }
 
-    /// All but this one.
+    /// All replicas except this one.
     pub(crate) fn others(&self, id: u64) -> Vec<u64> {
         self.ids().into_iter().filter(|other| *other != id).collect()
     }
 
-    /// Where it serves HTTP.
     pub(crate) fn http(&self, id: u64) -> SocketAddr {
         self.replica(id).http
     }
@@ -153,12 +152,11 @@ impl Cluster {
         self.ids().into_iter().map(|id| self.http(id)).collect()
     }
 
-    /// Where it serves its peers.
     pub(crate) fn peer(&self, id: u64) -> SocketAddr {
         self.replica(id).peer
     }
 
-    /// Where it serves RocketMQ's own protocol.
+    /// Where this replica serves RocketMQ's own protocol.
     pub(crate) fn remoting(&self, id: u64) -> SocketAddr {
         self.replica(id).remoting
     }
@@ -172,12 +170,12 @@ impl Cluster {
         self.path(&format!("journal-{id}"))
     }
 
-    /// A place for a test's own things.
+    /// A path in the test's temporary directory.
     pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.dir.path().join(name)
     }
 
-    /// A directory for a test's own things.
+    /// Creates a directory in the test's temporary directory.
     pub(crate) fn directory(&self, name: &str) -> PathBuf {
         let path = self.path(name);
         fs::create_dir_all(&path).expect("a directory of the test's own");
@@ -205,7 +203,7 @@ impl Cluster {
         self.client_with(Options::default())
     }
 
-    /// The same with its own deadlines.
+    /// A client of all replicas with these options.
     pub(crate) fn client_with(&self, options: Options) -> Client {
         self.local.client(options).expect("addresses")
     }
@@ -254,7 +252,7 @@ impl Cluster {
         command.stdin(Stdio::piped()).stdout(unread).kill_on_drop(true).spawn().expect("it starts")
     }
 
-    /// Runs `signpost produce` with so much patience that it sends no message a second time.
+    /// Runs `signpost produce` with timeouts so long that it sends no message a second time.
     pub(crate) async fn produce_once(&self, words: &str) {
         let line = format!("produce {words} --attempt-timeout 30s --send-timeout 30s");
         self.signpost(&line).await.ok();
@@ -270,7 +268,7 @@ impl Cluster {
         self.signpost(&format!("{line} --token-file {}", self.token_file(id).display())).await
     }
 
-    /// `signpost cluster …` at this replica, with its token; what it says when it is refused.
+    /// Runs `signpost cluster …` at this replica, with its token. The error is the command's stderr.
     pub(crate) async fn command(&self, id: u64, words: &str) -> Result<(), String> {
         let (at, token) = (self.http(id), self.token_file(id));
         let line =
@@ -287,7 +285,7 @@ impl Cluster {
         signpost_local::http::read_status(&*http::get(self.http(id), "/v1/cluster").await?)
     }
 
-    /// A counter or gauge without labels.
+    /// The value of a counter or gauge. `name` includes the labels, if there are any.
     pub(crate) async fn metric(&self, id: u64, name: &str) -> Result<u64, String> {
         let metrics = http::get(self.http(id), "/metrics").await?;
         metrics.metric(name).ok_or_else(|| format!("no {name} in {}", metrics.text()))
@@ -299,12 +297,12 @@ impl Cluster {
         read.expect("an answer").value.map(|kv| kv.value)
     }
 
-    /// Starts a broker of the program itself, with its data below its own name, and further options.
+    /// Starts an embedded broker with further options. Its data directory has the broker's name.
     pub(crate) fn start_broker(&self, name: &str, at: SocketAddr, more: Pairs) -> Process {
         self.start_broker_by(&[], name, at, more)
     }
 
-    /// The same by way of another program.
+    /// Like `start_broker`, but the words of `launcher` go before the command.
     pub(crate) fn start_broker_by(
         &self,
         launcher: &[String],
@@ -318,13 +316,13 @@ impl Cluster {
         Process(self.local.take(name).expect("it was started"))
     }
 
-    /// Starts such a broker at a new port, with its data from before if there is any, and waits until it is
+    /// Starts an embedded broker at a new port, with its data from before if there is any, and waits until it is
     /// registered there.
     pub(crate) async fn registered_broker(&mut self, name: &str) -> Process {
         self.broker_with(name, &[]).await.0
     }
 
-    /// The same with further options. Returns its address too.
+    /// Like `registered_broker`, with further options. Returns the broker's address too.
     pub(crate) async fn broker_with(
         &mut self,
         name: &str,

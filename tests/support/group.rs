@@ -21,7 +21,7 @@ use crate::support::process::Process;
 
 pub(crate) const NAME: &str = "broker-a";
 pub(crate) const TOPIC: &str = "orders";
-/// Neither silence nor lag ends anything in a test that does not ask for it, however busy the machine is.
+/// A silent or lagging slave stays in sync, however busy the machine is, unless a test sets this option itself.
 const PATIENT: &str = "--slave-lag-max 100s";
 
 /// An embedded broker, which may be started several times.
@@ -74,7 +74,7 @@ impl Member {
         self.process.take().expect("it runs").kill();
     }
 
-    /// SIGTERM, and its end.
+    /// Sends SIGTERM, and waits until the broker has exited successfully.
     pub(crate) async fn stop(&mut self) {
         self.process.take().expect("it runs").stop().await;
     }

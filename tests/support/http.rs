@@ -12,8 +12,8 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) struct Answered(Answer);
 
 impl Answered {
-    /// What must be the same on every replica: all but the index of the read itself. Since when something is missing
-    /// depends on the snapshot from which a replica has started.
+    /// What must be the same on every replica: the status, `Signpost-Modified` and the body. For a 404 only the status
+    /// counts, because the index since which something is missing depends on the snapshot that a replica started from.
     pub(crate) fn content(&self) -> (u16, Option<u64>, String) {
         match self.status {
             404 => (404, None, String::new()),

@@ -1,4 +1,4 @@
-//! What is done again and again beside a test.
+//! Background load: work that tasks repeat while a test runs.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -43,7 +43,7 @@ impl<T: Send + 'static> Load<T> {
         until_true(&format!("it goes on {more} more times"), is_reached).await;
     }
 
-    /// Ends it after the work that is under way, and answers what came of all.
+    /// Stops the tasks after the work that is under way, and returns the results of all work.
     pub(crate) async fn stop(self) -> Vec<T> {
         self.stop.store(true, Ordering::Relaxed);
         self.tasks.join_all().await.into_iter().flatten().collect()

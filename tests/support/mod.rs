@@ -1,5 +1,5 @@
 //! Real processes for whole-system tests: the `signpost` binary itself, killed, stopped and started again, and
-//! asked from outside. `signpost_local` starts and asks them; here stands what only tests need.
+//! asked from outside. `signpost_local` starts and asks them; this module adds what only tests need.
 //!
 //! | module | holds |
 //! | --- | --- |
@@ -9,7 +9,7 @@
 //! | [`group`] | embedded brokers as the members of a group |
 //! | [`patient`] | waiting for steps that take long |
 //! | [`consumers`] | users of `signpost-mq` |
-//! | [`load`] | what is done again and again beside a test |
+//! | [`load`] | background load while a test runs |
 //! | [`process`] | one process, with deadlines |
 //! | [`program`] | a command that is run to its end |
 //! | [`http`] | one request to one replica |

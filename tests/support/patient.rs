@@ -8,7 +8,7 @@ use signpost_testkit::wait::{until_within, wanted};
 /// Stock brokers pause for 5 s at several steps of a change of roles.
 pub(crate) const STEP_WITHIN: Duration = Duration::from_secs(120);
 
-/// Looks until there is an answer, for as long as one step may take.
+/// Polls until `look` succeeds, for as long as one step may take.
 pub(crate) async fn until<T, E: Debug, F: Future<Output = Result<T, E>>>(
     what: &str,
     look: impl FnMut() -> F,
@@ -16,7 +16,7 @@ pub(crate) async fn until<T, E: Debug, F: Future<Output = Result<T, E>>>(
     until_within(STEP_WITHIN, what, look).await
 }
 
-/// The same until there is an answer that is wanted.
+/// Polls until `look` returns a value that `is_wanted` accepts, for as long as one step may take.
 pub(crate) async fn until_seen<T: Debug, E: Debug, F: Future<Output = Result<T, E>>>(
     what: &str,
     look: impl Fn() -> F,

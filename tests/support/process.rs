@@ -55,7 +55,7 @@ impl Process {
         self.ended().await
     }
 
-    /// The same, and its end must be a success.
+    /// Sends SIGTERM, and asserts that the process exits successfully.
     pub(crate) async fn stop(&mut self) {
         let end = self.try_stop().await;
         assert!(end.success(), "{}: {end}", self.name());

@@ -26,7 +26,7 @@ impl Ended {
         self.stdout
     }
 
-    /// The same as JSON.
+    /// What it printed, parsed as JSON; it must have succeeded.
     pub(crate) fn json(self) -> Value {
         serde_json::from_str(&self.ok()).expect("JSON")
     }
@@ -56,7 +56,7 @@ pub(crate) async fn signpost(line: &str, environment: &[(&str, &str)]) -> Ended 
     run(line.split_whitespace(), environment).await
 }
 
-/// The same with words that may hold blanks.
+/// Like [`signpost()`], with words that may contain spaces.
 pub(crate) async fn run<W: AsRef<OsStr>>(
     words: impl IntoIterator<Item = W>,
     environment: &[(&str, &str)],

@@ -14,31 +14,31 @@ use super::brokers::CLUSTER;
 use super::calls::client;
 use super::cluster::Cluster;
 
-/// From the end of a process to its absence from every replica that is up. The goal is 1.5 s; this is a
-/// machine with much else to do.
+/// How long after its end a broker must be gone from every replica that is up. The goal is 1.5 s; the rest allows for a
+/// busy machine.
 pub(crate) const GONE_WITHIN: Duration = Duration::from_secs(5);
 
 /// A broker's process: it listens at its address, and has a connection to each of its name servers. It has
 /// two topics: one of its own name, and `shared`.
 pub(crate) struct ScriptedBroker {
     pub(crate) name: String,
-    /// As it registers it.
+    /// The address that it registers.
     pub(crate) address: String,
     name_servers: Vec<SocketAddr>,
-    /// How long it lives after it was heard last, if not as long as usual.
+    /// The lease ttl that it asks for. `None` means the replicas' default.
     pub(crate) lease: Option<Duration>,
-    /// While it listens.
+    /// `None` in a further connection of the same process, which does not listen.
     port: Option<TcpListener>,
     client: Client,
 }
 
 impl ScriptedBroker {
-    /// One that listens on a port of this machine, and has not registered yet.
+    /// A broker that listens on a port of this machine, and has not registered yet.
     pub(crate) async fn start(name: &str, name_servers: &[SocketAddr]) -> Self {
         Self::start_at(name, ([127, 0, 0, 1], 0).into(), "127.0.0.1", name_servers).await
     }
 
-    /// One that has registered as a master, and that all replicas which are up route.
+    /// A broker that has registered as a master, and is in the routes of all replicas that are up.
     pub(crate) async fn routed(cluster: &Cluster, name: &str, name_servers: &[SocketAddr]) -> Self {
         let broker = Self::start(name, name_servers).await;
         broker.register(0).await;
@@ -46,7 +46,7 @@ impl ScriptedBroker {
         broker
     }
 
-    /// One that listens here, and registers this port with that host, which may be a name that no replica resolves.
+    /// A broker that listens at `at`, and registers that port with `host`, which may be a name that no replica resolves.
     pub(crate) async fn start_at(
         name: &str,
         at: SocketAddr,
@@ -82,7 +82,7 @@ impl ScriptedBroker {
         stock.at(&self.address).with_id(id)
     }
 
-    /// Takes itself away at all of its name servers.
+    /// Unregisters this id at all of its name servers.
     pub(crate) async fn unregister(&self, id: u64) {
         self.tell(self.described(id).unregistration()).await;
     }
@@ -93,18 +93,18 @@ impl ScriptedBroker {
         self.client.close();
     }
 
-    /// The same, and waits until no replica that is up routes it, which must not take long.
+    /// Kills it, and waits until no replica that is up routes it, which must take less than [`GONE_WITHIN`].
     pub(crate) async fn kill_until_gone(self, cluster: &Cluster) {
         let (name, killed) = (self.name.clone(), Instant::now());
         self.kill();
         cluster.until_gone(&name, killed, GONE_WITHIN).await;
     }
 
-    /// Says it to all name servers that are there.
+    /// Sends the command to each of its name servers that accepts a connection. Each answer must be a success.
     async fn tell(&self, command: RemotingCommand) {
         let mut answered = 0;
         for server in &self.name_servers {
-            // Its connection may have been closed: then it is said again on a new one.
+            // If the connection was closed, the command is sent again on a new one.
             let (what, server) = (format!("an answer to {}", self.name), server.to_string());
             let answer = until(&what, || async {
                 match self.client.invoke(&server, command.clone(), PATIENCE).await {

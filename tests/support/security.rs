@@ -46,7 +46,7 @@ impl Certificates {
         self.authority().join(owner.replace(' ', "-"))
     }
 
-    /// Replaces the certificate and the key of an owner by new ones, as an operator does before they end.
+    /// Replaces the certificate and the key of an owner by new ones, as an operator does before the certificate expires.
     pub(crate) async fn renew(&self, owner: &str) {
         let (own, new) = (self.dir(owner), self.dir(&format!("{owner} renewed")));
         self.issue_to(owner, &new).await;

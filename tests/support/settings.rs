@@ -49,13 +49,13 @@ impl Settings {
         Self { replicas: 1, ..Self::default() }
     }
 
-    /// Leases this short, scanned for ten times in each.
+    /// Leases with this ttl, and a scan interval of a tenth of it.
     pub(crate) fn ttl(lease_ttl: Duration) -> Self {
         let millis = format!("{}ms", lease_ttl.as_millis());
         Self::default().option("lease-ttl", millis).scan_every(lease_ttl / 10)
     }
 
-    /// Replicas with the options [`CALM`]. Other tests judge what they warn of on a busy machine.
+    /// Replicas with the options [`CALM`]. All warnings are allowed: a busy machine causes some. Other tests check them.
     pub(crate) fn calm() -> Self {
         let settings = Self::default().allow(" WARN ");
         CALM.into_iter().fold(settings, |settings, (name, value)| settings.option(name, value))
@@ -68,7 +68,7 @@ impl Settings {
         Self { program, is_checked: false, options, ..usual }
     }
 
-    /// With this time between two looks for silent brokers.
+    /// With this time between two scans for overdue leases.
     pub(crate) fn scan_every(self, interval: Duration) -> Self {
         let millis = format!("{}ms", interval.as_millis());
         self.option("scan-interval", &millis).option("first-scan", millis)

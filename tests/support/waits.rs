@@ -53,7 +53,7 @@ impl Cluster {
         }
     }
 
-    /// Waits until no replica that is up routes a broker that ended `since`, which takes less than `within`.
+    /// Waits until no replica that is up routes this broker. That must happen less than `within` after `since`.
     pub(crate) async fn until_gone(&self, name: &str, since: Instant, within: Duration) {
         self.until_routed(name, false).await;
         let lasted = since.elapsed();
@@ -84,7 +84,7 @@ impl Cluster {
         until_seen(&what, brokers, |seen| seen.value.brokers.iter().any(is_it)).await;
     }
 
-    /// Waits until one of those that are up leads and the others that are up follow it. Answers its
+    /// Waits until one replica leads, and all others that are up follow it. Returns the leader's
     /// number and term.
     pub(crate) async fn leader(&self) -> (u64, u64) {
         let is_led = |all: &Vec<ClusterStatus>| {
@@ -139,7 +139,7 @@ impl Cluster {
         .await
     }
 
-    /// Waits until all that are up have applied the same log and hold the same tables; answers that
+    /// Waits until all replicas that are up have applied the same log and hold the same tables. Returns the applied
     /// index.
     pub(crate) async fn converged(&self) -> u64 {
         let are_equal = |all: &Vec<ClusterStatus>| {
@@ -149,9 +149,9 @@ impl Cluster {
         until_seen(what, || self.statuses(), are_equal).await[0].applied
     }
 
-    /// Sees to it that every replica would know after kill -9 and by itself that what has been
-    /// acknowledged so far is committed: a replica notes on disk how far the log is committed
-    /// with its next write. Without that the entries are there all the same, and a quorum knows.
+    /// Makes every replica store that all writes acknowledged so far are committed, so that it knows this after kill -9
+    /// without its peers. A replica stores the commit index only with its next write. Without this call it
+    /// still has the entries, but needs a quorum to learn that they are committed.
     pub(crate) async fn note_committed(&self) {
         self.converged().await;
         let client = self.client();
@@ -170,8 +170,8 @@ impl Cluster {
         self.converged().await;
     }
 
-    /// Waits until every replica that is up answers `path` alike, body and `Signpost-Modified`;
-    /// the first of them is what `accept` takes.
+    /// Waits until every replica that is up answers `path` with the same status, body and `Signpost-Modified`,
+    /// and `accept` takes that answer. Returns the first replica's answer.
     pub(crate) async fn same_everywhere(
         &self,
         path: &str,

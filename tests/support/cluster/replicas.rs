@@ -1,4 +1,4 @@
-//! What happens to the replicas: start, kill, pause, stop, another place.
+//! Starts, kills, pauses, stops and moves replicas.
 
 use signpost_local::plan::{Membership, ReplicaPlan};
 use signpost_testkit::wait::until;
@@ -7,12 +7,12 @@ use super::Cluster;
 use crate::support::process::Process;
 
 impl Cluster {
-    /// Starts all that do not run, at once, and waits until they are ready.
+    /// Starts all replicas that do not run, at once, and waits until they are ready.
     pub(crate) async fn start_all(&self) {
         self.local.start_replicas().await.unwrap_or_else(|error| panic!("{error}"));
     }
 
-    /// Starts one and waits until it is ready.
+    /// Starts a replica and waits until it is ready.
     pub(crate) async fn start_replica(&self, id: u64) {
         self.launch(id);
         self.ready(id).await;
@@ -22,7 +22,7 @@ impl Cluster {
         self.local.start_replica(id).expect("it starts");
     }
 
-    /// Starts one by way of this program, once.
+    /// Starts a replica with the words of `launcher` before its command. Later starts do not use them.
     pub(crate) fn launch_by(&self, id: u64, launcher: impl Into<Vec<String>>) {
         let plan = ReplicaPlan { launcher: launcher.into(), ..self.replica(id) };
         self.local.start_replica_as(id, &plan).expect("it starts");
@@ -48,27 +48,27 @@ impl Cluster {
         self.local.pid(id).unwrap_or_else(|| panic!("replica {id} does not run"))
     }
 
-    /// A new replica of its own number, which waits to be added.
+    /// Starts a new replica with an unused id, which waits to be added.
     pub(crate) fn launch_joining(&mut self, id: u64) {
         assert!(self.local.plan(id).is_none(), "replica {id} is new");
         self.plan_replica(id, Membership::Joining);
         self.launch(id);
     }
 
-    /// The same, and makes it a member, by way of a replica that is one.
+    /// Starts a new replica, and adds it to the cluster through the replica `member`.
     pub(crate) async fn add(&mut self, member: u64, id: u64) {
         self.launch_joining(id);
         until("the new replica serves", || self.status(id)).await;
         self.command(member, &format!("add {id} {}", self.peer(id))).await.unwrap();
     }
 
-    /// Gives one that does not run other ports; those that are started from now on are told.
+    /// Gives a stopped replica new ports. Only replicas that are started from now on are told of them.
     pub(crate) fn relocate(&mut self, id: u64) {
         assert_eq!(self.local.pid(id), None, "replica {id} runs");
         self.plan_replica(id, self.replica(id).membership);
     }
 
-    /// kill -9. It must not hide that the replica has crashed.
+    /// kill -9. Panics if the replica has already exited, so that the kill hides no crash.
     pub(crate) fn kill(&self, id: u64) {
         assert_eq!(self.local.exit_status(id), None, "replica {id} ended by itself");
         self.take(id).kill();
@@ -81,7 +81,7 @@ impl Cluster {
         leader
     }
 
-    /// Stops one gracefully, starts it again, and waits until it is ready.
+    /// Stops a replica gracefully, starts it again, and waits until it is ready.
     pub(crate) async fn restart(&self, id: u64) {
         self.take(id).stop().await;
         self.start_replica(id).await;

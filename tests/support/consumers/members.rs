@@ -43,7 +43,7 @@ impl Members {
         Self { mq: mq.clone(), group, topic: topic.to_owned(), is_ordered, members, processed }
     }
 
-    /// Starts one. Its messages take different times, so they are finished in another order than they were delivered.
+    /// Starts a member. Its messages take different times, so they are finished in another order than they were delivered.
     pub(crate) async fn add(&mut self) {
         let builder =
             self.mq.consumer(self.group).subscribe(&self.topic, "*").handover_timeout(PATIENCE);
@@ -79,7 +79,7 @@ impl Members {
         self.members.push(RunningConsumer { queues, stop, task });
     }
 
-    /// Stops the oldest one gracefully.
+    /// Stops the oldest member gracefully.
     pub(crate) async fn stop_one(&mut self) {
         let RunningConsumer { stop, task, .. } = self.members.remove(0);
         drop(stop);
@@ -104,7 +104,7 @@ impl Members {
         .await;
     }
 
-    /// All that they have processed, in that order.
+    /// All that the members have processed, in the order of processing.
     pub(crate) fn processed(&self) -> Vec<Processed> {
         self.processed.lock().clone()
     }

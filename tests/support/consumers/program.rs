@@ -163,7 +163,7 @@ async fn retries_and_dead_letters(mq: &Client) {
     // Brokers store whole milliseconds.
     let before = SystemTime::now() - Duration::from_millis(1);
     let producer = topic_with(mq, "failing", &["again", "hopeless"]).await;
-    // A broker cannot take this one back, because it would have to add properties.
+    // A broker refuses the send-back of this message, because there is no room for the properties that it would add.
     let full = Message::new("failing", "full").with_property("fill", "x".repeat(32_600));
     producer.send(&full).await.expect("sent");
     let consumer = mq.consumer("retries").subscribe("failing", "*").max_retries(1).start().await;
@@ -212,7 +212,7 @@ async fn ordered_retries(mq: &Client) {
     assert_eq!(dead_letters(mq, "steps", 1).await, ["poison"]);
 }
 
-/// A queue stays with its member for as long as that works on a message, whatever the handover timeout is.
+/// A queue stays with its member for as long as the member works on a message, whatever the handover timeout is.
 async fn ordered_handover(mq: &Client) {
     topic_with(mq, "handed", &["one", "two"]).await;
     let member = |id| {
@@ -245,7 +245,7 @@ async fn broadcasting(mq: &Client) {
     gets(&mut other, &["old", "new"]).await;
 }
 
-/// The members have no room while the topic is replaced by a longer one, so no broker refuses their old offset.
+/// The members' buffers are full while the topic is replaced by a longer one, so no broker refuses their old offset.
 async fn a_topic_created_again(mq: &Client) {
     topic_with(mq, "reborn", &["old", "older"]).await;
     let member = |group| mq.consumer(group).subscribe("reborn", "*").buffer(1, 1 << 20);

@@ -19,23 +19,23 @@ pub(crate) struct Broker {
     version: Version,
     /// Shared by a master and its slaves.
     pub(crate) name: String,
-    /// 0 is the master. Another id counts from the next start on.
+    /// 0 is the master. A changed id takes effect at the next start.
     pub(crate) id: i64,
     /// Separated by `;`; or `http://` and an address server that knows them, which it asks after ten seconds.
     name_servers: String,
     /// What clients dial, as it registers it.
     pub(crate) address: SocketAddr,
-    /// Where slaves follow.
+    /// Where slaves connect to copy its log.
     ha: SocketAddr,
     home: PathBuf,
-    /// Beside those that every broker here has.
+    /// Settings in addition to those of `config`.
     settings: Vec<(&'static str, String)>,
     java_options: Vec<String>,
     process: Option<Process>,
 }
 
 impl Broker {
-    /// One that has never run, and will register with all replicas.
+    /// A broker that has never run, and will register with all replicas.
     pub(crate) fn prepare(cluster: &mut Cluster, version: Version, name: &str, id: i64) -> Self {
         let [address, ha] = cluster.broker_ports();
         Self {
@@ -52,7 +52,6 @@ impl Broker {
         }
     }
 
-    /// The same with a further setting.
     pub(crate) fn with(mut self, name: &'static str, value: impl ToString) -> Self {
         self.settings.push((name, value.to_string()));
         self
@@ -62,14 +61,14 @@ impl Broker {
         Self { java_options, ..self }
     }
 
-    /// The same in a group whose master acknowledges only what all members in sync have.
+    /// Puts the broker in controller mode. Its group's master acknowledges only what all members in sync have.
     pub(crate) fn with_controllers(self, controllers: &[SocketAddr]) -> Self {
         self.with("enableControllerMode", true)
             .with("controllerAddr", list(controllers))
             .with("allAckInSyncStateSet", true)
     }
 
-    /// The same with other name servers, or an address server.
+    /// Gives the broker other name servers, or an address server.
     pub(crate) fn with_name_servers(self, name_servers: String) -> Self {
         Self { name_servers, ..self }
     }
@@ -99,7 +98,7 @@ impl Broker {
         assert_eq!(until("an answer", create).await.code, response::SUCCESS);
     }
 
-    /// SIGTERM: it takes itself out of the name servers and ends, for which this waits.
+    /// Sends SIGTERM, and waits until the broker has unregistered and exited.
     pub(crate) async fn stop(&mut self) {
         self.process.take().expect("it runs").try_stop().await;
     }
@@ -142,7 +141,7 @@ impl Broker {
             // then uses a sixth of a core to flush its empty timer wheel each second.
             ("transactionMetricFlushInterval", "500".to_owned()),
             ("timerFlushIntervalMs", "30000".to_owned()),
-            // Not refusing messages that have waited for a busy machine, as it does after 200 ms.
+            // By default a broker refuses a message that has waited for 200 ms, which happens on a busy machine.
             ("waitTimeMillsInSendQueue", "3000".to_owned()),
             ("osPageCacheBusyTimeOutMills", "3000".to_owned()),
             ("diskMaxUsedSpaceRatio", "95".to_owned()),

@@ -17,16 +17,16 @@ use super::Version;
 use super::java::{Memory, java};
 use super::program::{Program, next_object, tell};
 
-/// For what consumers are to receive. A rebalance takes a moment, but it gives the subscription a new
+/// How long consumers may take to receive a message. A rebalance takes a moment, but it gives the subscription a new
 /// version too. The client tells the broker by a heartbeat of its own, and skips that one when another
 /// of its heartbeats is under way (`RebalancePushImpl.messageQueueChanged`,
-/// `sendHeartbeatToAllBrokerWithLock`, 4.9 and 5.x). Then its pulls are refused (25) until the next,
-/// 30 s later, and tried again 3 s after that.
+/// `sendHeartbeatToAllBrokerWithLock`, 4.9 and 5.x). Then its pulls get `SUBSCRIPTION_NOT_LATEST` until the next heartbeat,
+/// 30 s later, and are tried again 3 s after that.
 pub(crate) const RECEIVED_WITHIN: Duration = Duration::from_secs(60);
 
 const MEMORY: Memory = Memory { heap_mib: 128, direct_mib: 128 };
 
-/// A message that a consumer was given, with when that was heard.
+/// A message that a consumer was given, and when the test learned of it.
 #[derive(Debug, Clone)]
 pub(crate) struct Received {
     /// What `java/Exchange.java` or `java/Traffic.java` says of it.
@@ -35,7 +35,7 @@ pub(crate) struct Received {
 }
 
 impl Received {
-    /// Its body, or its key if its body is none that one would print.
+    /// Its body; or its keys if it has the tag `whole`, whose bodies may not be printable.
     pub(crate) fn body(&self) -> &str {
         self.text("received")
     }
@@ -94,13 +94,13 @@ pub(crate) struct PairOptions<'a> {
 
 impl<'a> PairOptions<'a> {
     pub(crate) fn new(name_servers: &'a str, topic: &'a str, group: &'a str) -> Self {
-        // The default is 30 s. This makes more questions for the name servers, and more can go wrong.
+        // The default is 30 s. More frequent route requests give a fault more chances to show.
         let route_interval = Duration::from_secs(1);
         Self { name_servers, topic, group, route_interval, instance: None, key: None }
     }
 }
 
-/// One JVM with a producer and push consumers. Its end is theirs, as by kill -9.
+/// One JVM with a producer and push consumers. Dropping this kills the JVM, as kill -9 does.
 #[derive(Debug)]
 pub(crate) struct Clients {
     stdin: ChildStdin,
@@ -206,7 +206,7 @@ impl Clients {
         .await
     }
 
-    /// Waits until these have received all that any of `senders` has sent.
+    /// Waits until these clients have received all that any of `senders` has sent.
     pub(crate) async fn receive_all_of(&self, senders: &[&Self]) {
         until_within(RECEIVED_WITHIN, "every message sent is received", || async {
             let heard = self.heard.borrow();

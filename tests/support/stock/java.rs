@@ -20,7 +20,7 @@ const LOGBACK: &str = r#"<configuration>
 </configuration>
 "#;
 
-/// Starts small and quickly rather than fast in the long run: many of these share two cores.
+/// JVM options for a small, quick start rather than for peak speed, because many JVMs share two cores.
 const MODEST: [&str; 7] = [
     "-Xms32m",
     "-Xss512k",
@@ -67,7 +67,7 @@ pub(crate) async fn java(version: Version, home: &Path, memory: Memory, main: &s
         .arg("--add-opens=java.base/sun.nio.ch=ALL-UNNAMED")
         .arg("--add-opens=java.base/java.nio=ALL-UNNAMED")
         .arg(format!("-Duser.home={}", home.display()))
-        // Clients look again at who consumes what each second, not every 20 s.
+        // Clients rebalance each second, not every 20 s.
         .arg("-Drocketmq.client.rebalance.waitInterval=1000")
         .args(["-cp", class_path, main])
         .env("ROCKETMQ_HOME", home)

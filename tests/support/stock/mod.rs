@@ -30,13 +30,13 @@ pub(crate) use artifacts::Version;
 /// The RocketMQ cluster of all stock brokers.
 pub(crate) const CLUSTER: &str = "DefaultCluster";
 
-/// A name cluster for stock programs, while no other test runs. They are to be dropped before it is. `None` means that
-/// they cannot run here, and the test is skipped.
+/// A name cluster for stock programs, while no other test runs. Drop the programs before the cluster. `None` means that
+/// stock programs cannot run here, and the test is skipped.
 pub(crate) async fn start_cluster(settings: Settings) -> Option<Cluster> {
     if needs::skipped(needs::STOCK) {
         return None;
     }
-    // Fetched first: no time of the test's own.
+    // Fetch the jars first, so that this does not count against the test's deadlines.
     for version in [Version::Four, Version::Five] {
         version.class_path().await;
     }

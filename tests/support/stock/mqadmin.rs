@@ -54,7 +54,7 @@ impl Mqadmin {
         Printed { out: own.collect::<Vec<_>>().join("\n"), err: text("err") }
     }
 
-    /// One call, which must not fail; answers what it printed.
+    /// Makes one call, which must not fail. Returns what it printed.
     pub(crate) async fn call(&mut self, words: &[&str]) -> String {
         let said = self.try_call(words).await;
         assert!(!said.err.contains("Exception"), "{words:?}: {said:?}");

@@ -46,7 +46,7 @@ impl Program {
     }
 }
 
-/// The next line that is JSON, for stock classes print others too; or None when the program has ended.
+/// The next line that is a JSON object; stock classes print other lines too. `None` when the program has ended.
 pub(super) async fn next_object(stdout: &mut Lines<BufReader<ChildStdout>>) -> Option<Value> {
     loop {
         if let Ok(value @ Value::Object(_)) = stdout.next_line().await.ok()??.parse() {
