@@ -6,13 +6,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::checks::findings::Violation;
 
-/// A claim, and what became of it in a run.
+/// A claim, and its result in a run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Claim {
     /// Its number in docs/GUARANTEES.md, or `–` for what is promised beside them.
     pub number: String,
-    /// In short.
+    /// A summary of the claim.
     pub says: String,
     /// Which checks judge it, and how often each had something to judge.
     pub judged: BTreeMap<String, u64>,
@@ -30,7 +30,7 @@ pub(crate) type NotMade = BTreeMap<&'static str, String>;
 /// Number, summary, checks, and what they judge.
 pub(crate) type Row = (&'static str, &'static str, &'static [&'static str], &'static str);
 
-/// Those of a run of the name service.
+/// The claims that a run of the name service tests.
 pub(crate) const CLAIMS: [Row; 14] = [
     (
         "1",
@@ -133,7 +133,7 @@ pub(crate) fn table(
     rows.iter().map(claim).collect()
 }
 
-/// The same claims over several runs: counts add up, and one is not made when it was in none.
+/// Sums the claims of several runs. A claim counts as not judged only if no run has judged it.
 pub(crate) fn total<'c>(claims: impl Iterator<Item = &'c Claim>) -> Vec<Claim> {
     let mut total: Vec<Claim> = Vec::new();
     for claim in claims {

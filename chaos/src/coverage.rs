@@ -1,5 +1,5 @@
-//! How often what happened in a run: counted from journals, histories and looks, not from intentions.
-//! Pure.
+//! How often each kind of event happened in a run. The counts come from journals, histories and observed statuses, not from
+//! what was planned. Pure.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -27,7 +27,7 @@ pub struct Failover {
     pub(crate) took: Duration,
 }
 
-/// How often what happened, by name.
+/// Counts the events of a run, by name.
 pub(crate) fn count(run: &Run) -> Counters {
     let Evidence { operations, convergences, lifetimes, .. } = &run.evidence;
     let done: Vec<&FaultRecord> = run.faults.iter().filter(|record| !record.failed).collect();
@@ -35,7 +35,7 @@ pub(crate) fn count(run: &Run) -> Counters {
         done.iter().filter(|record| kinds.contains(&record.kind) && is(record)).count() as u64
     };
     let all = |kinds: &[Kind]| faults(kinds, &|_| true);
-    // Another one led, in a later term, before the fault was over or soon after.
+    // Whether another replica led, in a later term, before the fault was over or soon after.
     let deposed = |record: &FaultRecord| {
         record.is_on_leader()
             && run.seen.role_changes.iter().any(|change| {
@@ -82,7 +82,7 @@ pub(crate) fn count(run: &Run) -> Counters {
     counts
 }
 
-/// Indices with a command that a replica went past without applying it: they came in a snapshot.
+/// Counts installed snapshots. They show as indices with a command that a replica went past without applying them.
 fn snapshots_installed(run: &Run) -> u64 {
     let commands: BTreeSet<u64> =
         run.evidence.journals.values().flatten().map(|record| record.index).collect();
@@ -104,7 +104,7 @@ fn expiries(run: &Run) -> u64 {
     expired.map(|record| record.index).unique().count() as u64
 }
 
-/// What takes leadership away, and how long it took until the next write went through.
+/// The faults that hit the leader, each with the time until the next write went through.
 pub(crate) fn failovers(faults: &[FaultRecord], operations: &[Operation]) -> Vec<Failover> {
     use Kind::{
         DeafLeader, KillLeader, MinorityLeader, MuteLeader, PauseLeader, RegisterStorm, Split,

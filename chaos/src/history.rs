@@ -1,6 +1,6 @@
 //! What clients did and what they were answered. Also which role each replica was seen in, and when.
 //!
-//! [`Operation`] is made to be kept as JSON, one a line, too.
+//! An [`Operation`] can also be stored as one line of JSON.
 
 use std::time::Duration;
 
@@ -12,9 +12,9 @@ use signpost_raft::machine::{Index, NodeId, Term};
 
 use crate::messages::events::Place;
 
-/// Clients from this number up to those of storms may not do what they try, if access control is enforced.
+/// Clients from this number up to `FIRST_OF_STORMS` are intruders: enforced access control must refuse them.
 pub(crate) const FIRST_INTRUDER: u64 = 5_000_000;
-/// Clients of other kinds have lower numbers, because a run may have any number of storms.
+/// The first client number of storms. All other clients have lower ones, because a run may have any number of storms.
 pub(crate) const FIRST_OF_STORMS: u64 = 6_000_000;
 
 /// One call of one client.
@@ -22,7 +22,7 @@ pub(crate) const FIRST_OF_STORMS: u64 = 6_000_000;
 pub struct Operation {
     /// Who called. A client makes one call at a time.
     pub client: u64,
-    /// The replica that was asked; of a send, 0.
+    /// The replica that was asked; 0 for a send.
     pub replica: NodeId,
     /// When the call was made, since the run began, by a clock that all clients share.
     pub began: Duration,
@@ -55,11 +55,11 @@ pub enum Call {
 pub struct Read {
     /// What is read.
     pub what: ReadTarget,
-    /// Linearizable or local.
+    /// True for a linearizable read, false for a local one.
     pub linearizable: bool,
     /// The index below which no answer is good enough.
     pub min_index: Option<Index>,
-    /// Of a waiting read: it waits for a change above this index, which is a `min_index`, too.
+    /// A waiting read waits for a change above this index, which also acts as a `min_index`.
     pub after: Option<Index>,
 }
 
@@ -93,11 +93,11 @@ pub struct Heartbeat {
     pub(crate) epoch: Index,
 }
 
-/// A registration that a stock broker repeats again and again (103).
+/// A registration (`REGISTER_BROKER`) that a stock broker repeats again and again.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Renewal {
     pub(crate) key: BrokerKey,
-    /// How long it asks to live without another one, in milliseconds.
+    /// The ttl that the broker asks for, in milliseconds.
     pub(crate) lease_ttl_ms: u64,
 }
 
@@ -105,7 +105,7 @@ pub struct Renewal {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct BrokerLifetime {
     pub(crate) key: BrokerKey,
-    /// Its port accepted connections from here on.
+    /// From this time on its port accepted connections.
     pub(crate) began: Duration,
     /// When its sockets began to close, and when all had closed; None: it lives.
     pub(crate) ended: Option<(Duration, Duration)>,
@@ -117,7 +117,7 @@ pub struct BrokerLifetime {
 /// A message that a producer sends.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Message {
-    /// Where to.
+    /// The topic that it is sent to.
     pub topic: String,
     /// Its body, which no other message of the run has.
     pub id: String,
@@ -146,24 +146,24 @@ pub enum Failure {
 /// The answer to a read, or to a write that was done.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct Answer {
-    /// Of a write, the index of its entry as its body says; of a read, `Signpost-Index`. Of
-    /// heartbeats and sends it means nothing.
+    /// For a write, the index of its entry as the body says; for a read, `Signpost-Index`. For heartbeats and sends it
+    /// means nothing.
     pub index: Index,
     /// `Signpost-Modified`.
     pub modified: Option<Index>,
-    /// A read's 404 is an answer, too: it does not exist.
+    /// False for a read that was answered with 404: what it asked for does not exist.
     pub found: bool,
-    /// As it came: JSON.
+    /// The JSON body, as it was received.
     #[serde(serialize_with = "as_text")]
     pub body: Vec<u8>,
-    /// How many attempts a send took; 0 of all other calls, which are one attempt each.
+    /// How many attempts a send took; 0 for all other calls, which are one attempt each.
     pub attempts: u32,
-    /// Of sends: where the broker says that the message is.
+    /// For a send: where the broker says that the message is.
     #[serde(skip)]
     pub place: Option<Box<Place>>,
-    /// Of registrations and patches.
+    /// For a registration or a patch: the epoch of the registration.
     pub epoch: Option<Index>,
-    /// Of registrations and heartbeats: the ttl that was granted, in milliseconds.
+    /// For a registration or a heartbeat: the ttl that was granted, in milliseconds.
     pub lease_ttl_ms: Option<u64>,
     /// Another replica led, as far as the one that answered knew.
     pub at_follower: bool,
@@ -180,7 +180,7 @@ impl Answer {
     }
 }
 
-/// A body in a file of JSON: as text.
+/// Serializes a body as text, and not as an array of bytes.
 fn as_text<S: Serializer>(body: &[u8], to: S) -> Result<S::Ok, S::Error> {
     to.serialize_str(&String::from_utf8_lossy(body))
 }
@@ -191,12 +191,12 @@ impl Operation {
         if let Outcome::Answered(answer) = &self.outcome { Some(answer) } else { None }
     }
 
-    /// The write that it is.
+    /// Its command, if it is a write.
     pub fn write(&self) -> Option<&RouteCommand> {
         if let Call::Write(command) = &self.call { Some(command) } else { None }
     }
 
-    /// The read that it is.
+    /// Its request, if it is a read.
     pub fn read(&self) -> Option<&Read> {
         if let Call::Read(read) = &self.call { Some(read) } else { None }
     }
@@ -225,7 +225,7 @@ impl Operation {
         matches!(self.call, Call::Send(_))
     }
 
-    /// Whether its client may not do what it tries.
+    /// Whether its client is an intruder, who has no permission for this call.
     pub fn is_by_intruder(&self) -> bool {
         (FIRST_INTRUDER..FIRST_OF_STORMS).contains(&self.client)
     }
@@ -240,7 +240,7 @@ impl Operation {
         }
     }
 
-    /// In one line, for a person.
+    /// Describes the operation in one line, for a person.
     pub fn line(&self) -> String {
         let outcome = match &self.outcome {
             Outcome::Answered(answer) => {
@@ -272,7 +272,7 @@ pub(crate) fn identity(command: &RouteCommand) -> Option<String> {
         RouteCommand::Register(write) => ("register", &write.key, write.claim?),
         RouteCommand::Patch(write) => ("patch", &write.key, write.claim),
         RouteCommand::Unregister(write) => ("unregister", &write.key, write.claim?),
-        // No workload writes a value twice. What brokers still have to do is written by the name service itself.
+        // No workload writes a value twice. The brokers' pending topics are written by the name service itself.
         RouteCommand::PutKv { namespace, key, value, .. } if namespace != PENDING_TOPICS => {
             return Some(format!("put {namespace}/{key} {value}"));
         }

@@ -27,21 +27,21 @@ const NO_BRAKE: &str = "1.0";
 /// The doubt about a run that has ended early because its history was full.
 pub(crate) const HISTORY_FULL: &str = "the history became full, which ends a run: raise the scenario's operations-max, or shorten the run";
 
-/// What came of a run. By default nothing is known.
+/// The result of a run. By default nothing is known.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Judgement {
-    /// In one word.
+    /// The result in one word.
     pub verdict: Verdict,
     /// Promises that were broken.
     pub violations: Vec<Violation>,
     /// What is missing for a verdict, if something is.
     pub doubts: Vec<Violation>,
-    /// How often what happened.
+    /// How often each kind of event happened.
     pub coverage: Counters,
     /// The claims, and how often each was put to the test.
     pub claims: Vec<Claim>,
-    /// How long writes were not to be had after a fault of the leader.
+    /// How long no write went through after each fault of the leader.
     pub failovers: Vec<Failover>,
     /// How long killed stock brokers stayed in the routes, the shortest first.
     #[serde(default)]
@@ -51,7 +51,7 @@ pub struct Judgement {
 }
 
 impl Judgement {
-    /// What these results come to. `not_made` says of other checks why they were left out.
+    /// The judgement for these results. `not_made` says why other checks were left out.
     pub(crate) fn new(rows: &[Row], results: CheckResults, not_made: &NotMade) -> Judgement {
         let CheckResults { violations, unknown: doubts, judged } = results;
         Judgement {
@@ -159,7 +159,7 @@ fn not_made(run: &Run) -> NotMade {
     not_made
 }
 
-/// A soak: nothing may grow, and nobody of the fleet may lose its lease.
+/// Judges a soak run: no replica's resource use may grow, and no broker of the fleet may lose its lease.
 fn soaked(run: &Run, growth: &[Growth], results: &mut CheckResults) {
     if growth.is_empty() {
         results.doubt("resources", "no process lived long enough to say whether it grew");

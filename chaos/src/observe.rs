@@ -1,8 +1,7 @@
-//! A run against a cluster that is there already: clients and checks, and nothing is broken. It writes
-//! under names of its own, and takes all of them away again.
+//! A run against an existing cluster: clients and checks, but no faults. It writes under names of its own, and removes all
+//! of them again.
 //!
-//! What the replicas applied is not to be had from outside, so checks that replay it are not made, and
-//! the run says so.
+//! What the replicas applied cannot be read from outside, so the checks that replay it are not made, and the run says so.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,16 +25,15 @@ use crate::watch::Watch;
 use crate::workload::settings::{ClientSettings, Names, Replica};
 use crate::workload::workers::Workers;
 
-/// Fewer brokers than the mass-expiry brake needs to trip, should this process die: they would fall
-/// silent all at once.
+/// Too few brokers to trip the mass-expiry brake if this process dies and they all fall silent at once.
 const CLIENTS_MAX: u64 = 4;
 /// A client makes no more calls than a busy operator's tools would.
 const PAUSE_MS_MIN: u64 = 100;
-/// So long that no lease ends because this process was slow.
+/// This is long enough that no lease ends because this process was slow.
 const LEASE_TTL: Duration = Duration::from_secs(30);
 /// How long a replica may take to tell its status.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long taking everything away may take.
+/// How long removing the run's brokers, topics and keys may take.
 const CLEAN_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a write may still arrive after it was given up.
 const LATE_WRITES: Duration = Duration::from_secs(2);
@@ -45,11 +43,11 @@ const LATE_WRITES: Duration = Duration::from_secs(2);
 pub struct ObserveRequest {
     /// Where its replicas serve HTTP: `http://host:port`, `https://host:port`, or `host:port`.
     pub urls: Vec<String>,
-    /// How they are reached. Where access control is enforced, it must prove an administrator.
+    /// How the replicas are reached. If access control is enforced, it must have an administrator's credential.
     pub dialer: ReplicaDialer,
     /// For how long, and how many clients.
     pub scenario: Scenario,
-    /// Names the clients' choices, and what they call things.
+    /// Determines the clients' choices, and the prefix of the names that they use.
     pub seed: u64,
 }
 
@@ -89,7 +87,7 @@ pub async fn observe(
     let deletion = Request::new(Method::DELETE, format!("/v1/kv/{prefix}/none"), None);
     for (node, address) in &named {
         let answer = dialer.caller().send(address, &deletion, STATUS_TIMEOUT).await;
-        // Any other trouble is for the run to see.
+        // Any other failure is left for the run to record.
         if let Ok(Answer { status: 401 | 403, .. }) = answer {
             return Err(Error::new(format!(
                 "replica {node}: access control refuses the writes of this run: give --token-file or --tls-dir of a \
@@ -119,7 +117,7 @@ pub async fn observe(
     run.seen = watch.take();
     run.network = format!("a running cluster: {}", request.urls.join(","));
     run.not_made = not_made();
-    // Before cleaning: that is no part of the history.
+    // The history is taken first, because cleaning is no part of it.
     run.evidence.operations = recorder.take();
     run.doubts.extend(clean(&clients).await.err().map(|why| Violation::new("cleaning", why)));
     Ok(run)

@@ -11,7 +11,7 @@ use signpost_raft::machine::NodeId;
 /// What one process had at a moment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ResourceUsage {
-    /// Since the run began.
+    /// When it was measured, since the run began.
     pub(crate) at: Duration,
     pub(crate) node: NodeId,
     /// Its process id: a replica that was restarted is another process.
@@ -27,18 +27,18 @@ pub(crate) fn used(at: Duration, node: NodeId, pid: u32) -> Option<ResourceUsage
     Some(ResourceUsage { at, node, pid, resident_bytes, descriptors })
 }
 
-/// Memory may grow by this much between the two looks of [`growth`], and by this percentage of
-/// what it was: allocators keep some of what a process has freed.
+/// Memory may grow by this much between the two windows of [`growth`], plus this percentage of what it was: allocators keep
+/// some of what a process has freed.
 const RESIDENT_SLACK_BYTES: u64 = 24 << 20;
 const RESIDENT_SLACK_PERCENT: u64 = 15;
-/// By how many descriptors may differ: connections come and go.
+/// By how much the number of open descriptors may grow: connections come and go.
 const DESCRIPTORS_SLACK: u64 = 40;
-/// The first look is at this percentage of the run, and the second at its end. Each lasts for [`LOOK_PERCENT`] of it.
+/// The early window begins at this percentage of the run; the late one is at its end. Each spans [`LOOK_PERCENT`] of it.
 const EARLY_PERCENT: u32 = 20;
 const LOOK_PERCENT: u32 = 10;
 
-/// How memory and descriptors of one process were after a fifth of the run, and at its end: in the
-/// middle (median) of what was seen within a tenth of the run then.
+/// Memory and descriptors of one process in two windows: early (after a fifth of the run) and late (at its end). Each value
+/// is the median of the samples in a window, which lasts a tenth of the run.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Growth {
@@ -49,9 +49,9 @@ pub(crate) struct Growth {
     pub(crate) descriptors: (u64, u64),
     /// The most resident memory that any replica had.
     pub(crate) peak_bytes: u64,
-    /// By a straight line through all that was seen between the two looks.
+    /// The slope of a straight line fitted through all samples from the early window on.
     pub(crate) mebibytes_per_minute: f64,
-    /// How long it is from the first look to the end.
+    /// The time from the first sample of the early window to the last sample.
     pub(crate) judged_s: f64,
 }
 
@@ -75,7 +75,7 @@ impl Growth {
     }
 }
 
-/// The growth of each process that lived from the first look to the end. The one whose memory grew most is the last.
+/// The growth of each process that lived from the early window to the end. The one whose memory grew most is the last.
 pub(crate) fn growth(used: &[ResourceUsage], struck: (Duration, Duration)) -> Vec<Growth> {
     let span = struck.1.saturating_sub(struck.0);
     let early = struck.0 + span * EARLY_PERCENT / 100;
@@ -104,7 +104,7 @@ fn median(used: &[&ResourceUsage], of: impl Fn(&ResourceUsage) -> u64) -> u64 {
     at_most(used.iter().map(|one| of(one)).collect(), 50).unwrap_or(0)
 }
 
-/// This percentage of values are at most this one.
+/// A percentile: `percent` of the values are at most the returned one. `None` if there are no values.
 pub(crate) fn at_most<T: Ord + Copy>(mut values: Vec<T>, percent: usize) -> Option<T> {
     values.sort_unstable();
     let place = (values.len() * percent).div_ceil(100).saturating_sub(1);
@@ -126,7 +126,7 @@ fn slope(used: &[&ResourceUsage]) -> f64 {
 mod tests {
     use super::*;
 
-    /// A hundred seconds of a process, looked at each second.
+    /// A hundred seconds of a process, sampled each second.
     fn seen(resident: impl Fn(u64) -> u64, descriptors: impl Fn(u64) -> u64) -> Vec<ResourceUsage> {
         let used = |second| ResourceUsage {
             at: Duration::from_secs(second),

@@ -25,7 +25,7 @@ pub struct Run {
     pub(crate) kinds: Vec<FaultKind>,
     /// Kinds of faults that this machine does not allow, and why.
     pub left_out: Vec<(FaultKind, String)>,
-    /// What the checkers judge. These processes have one clock, so none is too quick.
+    /// What the checkers judge. These processes share one clock, so none runs fast.
     pub evidence: Evidence,
     /// When it began, since 1970.
     pub(crate) started: Duration,
@@ -33,9 +33,9 @@ pub struct Run {
     pub(crate) seen: Seen,
     /// When the faults began, and when they ended.
     pub(crate) struck: (Duration, Duration),
-    /// When all was over.
+    /// When the run ended.
     pub(crate) ended: Duration,
-    /// What replicas whose log could not be written were found to do.
+    /// The results of checking the replicas whose log could not be written.
     pub(crate) log_checks: Vec<Result<(), String>>,
     /// The messages in each broker's log.
     pub(crate) stored: Logs,

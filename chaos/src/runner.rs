@@ -36,19 +36,19 @@ use crate::workload::settings::{ClientSettings, OWN_PREFIX};
 use crate::workload::stock::intrude;
 use crate::workload::workers::{Workers, backoff};
 
-/// No fault begins in the first moment, so that there is something to break.
+/// No fault begins during this time, so that the clients have written something before the first one.
 const WARM_UP: Duration = Duration::from_millis(1_500);
 /// How long all replicas may take to be ready once no fault is left.
 const READY_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long ready replicas may take to acknowledge a registration, and to agree (claim 10).
 const CONVERGED_WITHIN: Duration = Duration::from_secs(5);
 const SEND_INTERVAL: Duration = Duration::from_millis(25);
-/// Between two looks at memory and descriptors.
+/// How often memory and descriptors are measured.
 const USED_INTERVAL: Duration = Duration::from_secs(5);
-/// Clients of audits have numbers of their own.
+/// The first client number of auditors, which no other clients use.
 const AUDITOR: u64 = 900_000;
 
-/// Makes a run. `live` gets a value as soon as there is something to be seen.
+/// Makes a run. `live` gets a [`Watch`] of the replicas as soon as the cluster has started.
 ///
 /// # Errors
 /// When the run could not be made. What it finds is no error.
@@ -70,7 +70,7 @@ pub async fn run(
         Ok::<_, Error>(testbed)
     };
     let made = made.await;
-    // First of all: processes that run keep writing to the directory.
+    // The cluster is stopped first, because running processes keep writing to the directory.
     cluster.stop().await;
     let testbed = made?;
     run.evidence.operations = testbed.clients.recorder.take();
@@ -136,7 +136,7 @@ fn read_journals(cluster: &Cluster, run: &mut Run) {
     }
 }
 
-/// Lets the phases happen, and adds to `run` what comes of them.
+/// Performs the phases of the run, and adds their results to `run`.
 async fn play(
     testbed: &Arc<Testbed>,
     stop: &CancellationToken,
@@ -166,7 +166,7 @@ async fn play(
     healed?;
     converge(testbed, "healed", run).await;
 
-    // Claim 4: what was acknowledged survives the crash of all.
+    // Claim 4: what was acknowledged survives the crash of all replicas.
     let when = "all killed and started again";
     for node in testbed.cluster.nodes() {
         testbed.cluster.kill(node).await;
@@ -240,7 +240,7 @@ async fn heal(testbed: &Testbed, when: &str, run: &mut Run) -> Result<(), Error>
     Ok(())
 }
 
-/// A client for what is checked at the present moment of rest: there are two of them.
+/// A new client for the checks after this phase. Each phase uses two, and `which` is 0 or 1.
 fn auditor(testbed: &Testbed, run: &Run, which: u64) -> ClientSession {
     let number = AUDITOR + run.evidence.convergences.len() as u64 * 2 + which;
     ClientSession::new(number, run.seed, &testbed.clients)

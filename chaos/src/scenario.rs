@@ -16,8 +16,8 @@ use crate::network::NetworkKind;
 
 macro_rules! built_in {
     ($($name:literal),* $(,)?) => {
-        /// The scenarios that come with the program, by name: each about one thing that goes wrong. Then
-        /// the long one, `soak`.
+        /// The scenarios that come with the program: name and TOML text. Each is about one thing that goes wrong, except
+        /// the last one, the long `soak`.
         pub const BUILT_IN: &[(&str, &str)] =
             &[$(($name, include_str!(concat!("../scenarios/", $name, ".toml"))),)*];
     };
@@ -47,12 +47,12 @@ built_in![
 /// The built-in scenarios that are no part of [`short`]: one takes half an hour, the other gigabytes.
 const LONG: [&str; 2] = ["soak", "large"];
 
-/// The names of all built-in scenarios but the long ones: what a whole test consists of.
+/// The names of all built-in scenarios except the long ones. A full test runs all of these.
 pub fn short() -> impl Iterator<Item = &'static str> {
     BUILT_IN.iter().map(|(name, _)| *name).filter(|name| !LONG.contains(name))
 }
 
-/// A run, but for its seed.
+/// All settings of a run, except its seed.
 #[derive(Debug, Clone, SmartDefault, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields, default)]
 pub struct Scenario {
@@ -71,7 +71,7 @@ pub struct Scenario {
     /// Embedded brokers.
     #[default(2)]
     pub brokers: u64,
-    /// Producers, which send to them.
+    /// Producers, which send to the embedded brokers.
     #[default(1)]
     pub producers: u64,
     /// Clients of the name service; each owns a broker that exists in the name service alone.
@@ -86,38 +86,38 @@ pub struct Scenario {
     /// Faults, by kind or group; one that is named twice comes twice as often.
     #[default(vec!["all".to_owned()])]
     pub faults: Vec<String>,
-    /// From the end of a fault to the next of its lane, in milliseconds: from, and to. Short enough, at
-    /// times, to begin before the cluster has recovered.
+    /// The range of the pause between two faults of a lane, in milliseconds. Some pauses are so short that a fault begins
+    /// before the cluster has recovered.
     #[default((100, 900))]
     pub gap_ms: (u64, u64),
     /// How the network between the replicas is made.
     pub network: NetworkKind,
-    /// From one replica to another and back, in milliseconds; only with the network `proxies`.
+    /// The round-trip time between replicas, in milliseconds; only with the network `proxies`.
     pub round_trip_ms: u64,
-    /// The leases of all brokers, in milliseconds.
+    /// The lease ttl of embedded brokers and of the clients' brokers, in milliseconds.
     #[default(2_000)]
     pub lease_ttl_ms: u64,
-    /// Between two looks for silent brokers, in milliseconds.
+    /// How often the leader scans for silent brokers, in milliseconds.
     #[default(200)]
     pub scan_interval_ms: u64,
     /// Brokers of a registration storm.
     #[default(200)]
     pub storm_brokers: u64,
-    /// Stock brokers, which register on port 9876; every other one through a load balancer.
+    /// Stock brokers, which register on port 9876; every second one through a load balancer.
     #[default(4)]
     pub stock_brokers: u64,
     /// Bytes of a large registration.
     #[default(4 << 20)]
     pub large_bytes: u64,
-    /// Brokers that only keep their leases, as a crowd does.
+    /// The size of the fleet: brokers that do nothing but keep their leases.
     pub fleet_brokers: u64,
-    /// Topics of all of these together.
+    /// How many topics the brokers of the fleet have in total.
     pub fleet_topics: u64,
     /// Whether access control is enforced: `by-seed`, `open` or `enforced`.
     pub access: AccessChoice,
-    /// Memory and descriptors are to stay flat, and the crowd is to keep its leases.
+    /// Whether memory and descriptors must stay flat, and the fleet must keep its leases.
     pub soak: bool,
-    /// A client history that is longer is not kept: the run ends then, and cannot pass.
+    /// The limit on the length of the client history. A run that reaches it ends, and cannot pass.
     #[default(1_000_000)]
     pub operations_max: usize,
     /// Further options of every replica, as `signpost namesrv` takes them.
@@ -202,7 +202,7 @@ impl Scenario {
         Ok(())
     }
 
-    /// The kinds of faults; the error names what is none, and what there is.
+    /// The kinds of faults. The error names the unknown fault, and lists the valid names.
     pub(crate) fn kinds(&self) -> Result<Vec<FaultKind>, String> {
         let kinds = self.faults.iter().map(|name| FaultKind::named(name)).flatten_ok();
         kinds.try_collect().map_err(|why| format!("faults: {why}"))

@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 use crate::checks::findings::Violation;
 use crate::judge::Judgement;
 
-/// What is shown of a run that could not be made.
+/// How much of the end of its log is shown for a run that gave no verdict.
 const SHOWN_BYTES: usize = 2_000;
 
 /// One run to be made.

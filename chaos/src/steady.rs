@@ -1,5 +1,5 @@
-//! When the cluster was steady, as claim 8 means it: one leader, in contact with a quorum, that gave no
-//! lease its full ttl anew. Pure, and careful: a moment that may not have been steady is left out.
+//! When the cluster was steady, as claim 8 means it: one leader, in contact with a quorum, that did not reset the leases to
+//! their full ttl. Pure, and conservative: a moment that may not have been steady is left out.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -21,9 +21,9 @@ pub(crate) struct Leadership {
     pub(crate) term: Term,
     /// How often it had to grant all leases anew, because no quorum confirmed it for a while.
     pub(crate) rounds_missed: u64,
-    /// When the first such answer had come.
+    /// When the first answer that showed this leadership arrived.
     pub(crate) from: Duration,
-    /// When the last such answer was asked for.
+    /// When the last answer that showed it was requested.
     pub(crate) until: Duration,
 }
 

@@ -17,13 +17,13 @@ use crate::verdict::{Counters, Required, Shortfall, Verdict, verdict};
 #[derive(Debug, Clone, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Summary {
-    /// Of all, in one word.
+    /// The verdict on all runs together.
     pub verdict: Verdict,
-    /// What was to happen more often.
+    /// The counters that stayed below what was required.
     pub shortfalls: Vec<Shortfall>,
-    /// How often what happened, in all.
+    /// How often each kind of event happened, in total.
     pub coverage: Counters,
-    /// The claims, and how often each was put to the test, in all.
+    /// The claims, and how often each was put to the test, in total.
     pub claims: Vec<Claim>,
     /// Every time that the leader was taken away.
     pub failovers: Vec<Failover>,
@@ -34,7 +34,7 @@ pub struct Summary {
 }
 
 impl Summary {
-    /// Of these runs, which must have covered this much in all.
+    /// Summarizes these runs, which together must reach the `required` counts.
     pub fn new(runs: Vec<FinishedRun>, required: &[Required]) -> Summary {
         let judgements = || runs.iter().map(|run| &run.judgement);
         let mut coverage = Counters::total(judgements().map(|one| &one.coverage));
@@ -56,7 +56,7 @@ impl Summary {
         }
     }
 
-    /// For a person, on a terminal.
+    /// The summary as text for a terminal.
     pub fn text(&self) -> String {
         let mut text = format!(
             "{:<15} {:>6} {:<9} {:>6} {:>7} {:>10} {:>8} {:>7}\n",
@@ -103,7 +103,7 @@ pub(crate) fn figures(judgement: &Judgement) -> [String; 5] {
     [count("faults"), count("operations"), count("unknown outcomes"), took(50), took(100)]
 }
 
-/// What became of a claim, in one line.
+/// The result for a claim, in one line.
 pub fn line(claim: &Claim) -> String {
     let mut counts = claim.judged.iter().map(|(check, count)| format!("{check} {count}"));
     let judged = match &claim.not_made {
@@ -116,7 +116,7 @@ pub fn line(claim: &Claim) -> String {
     }
 }
 
-/// This percentage of failovers took at most this long; None when there are none.
+/// The time within which `percent` of the failovers were over; `None` when there are none.
 pub fn quantile(failovers: &[Failover], percent: usize) -> Option<Duration> {
     at_most(failovers.iter().map(|one| one.took).collect(), percent)
 }
@@ -126,7 +126,7 @@ pub(crate) fn millis(took: Option<Duration>) -> String {
     took.map_or("–".to_owned(), |took| format!("{} ms", took.as_millis()))
 }
 
-/// How many failovers took how long, in steps of this time; the last count is also of all that took longer.
+/// Counts the failovers by duration, in buckets of `step_ms`. The last bucket also counts all that took longer.
 pub(crate) fn by_time<const STEPS: usize>(failovers: &[Failover], step_ms: u128) -> [u32; STEPS] {
     let mut counts = [0; STEPS];
     for failover in failovers {
@@ -149,7 +149,7 @@ pub fn removal_times(took: &[Duration]) -> String {
     )
 }
 
-/// How long writes were not to be had, with bars.
+/// A text histogram of the failover times.
 fn histogram(failovers: &[Failover]) -> String {
     const STEP_MS: u128 = 250;
     const COLUMNS: usize = 13;

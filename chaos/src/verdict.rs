@@ -35,7 +35,7 @@ impl Verdict {
 /// The name of a counter, and the least that it must reach. With less, a run proves little.
 pub type Required = (&'static str, u64);
 
-/// What a required counter fell short of.
+/// A counter that stayed below its required value.
 #[derive(Debug, Clone, PartialEq, Eq, Display, Serialize)]
 #[display("too little: {name}: {counted} of at least {least}")]
 pub struct Shortfall {
@@ -49,7 +49,7 @@ pub struct Shortfall {
 pub struct Counters(pub BTreeMap<String, u64>);
 
 impl Counters {
-    /// The sum of those of several runs.
+    /// Sums the counters of several runs.
     pub fn total<'c>(all: impl Iterator<Item = &'c Counters>) -> Counters {
         let mut total = Counters::default();
         all.flat_map(|counters| &counters.0).for_each(|(name, times)| total.add(name, *times));

@@ -20,7 +20,7 @@ use crate::workload::settings::ClientSettings;
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 /// A replica that takes longer to answer counts as silent.
 const PATIENCE: Duration = Duration::from_millis(400);
-/// Between two looks at the metrics of a leader.
+/// How often the metrics of a leader are read.
 const METRICS_INTERVAL: Duration = Duration::from_millis(500);
 /// An older status is out of date.
 const FRESH: Duration = Duration::from_millis(600);
@@ -31,7 +31,7 @@ const DIGESTS_MAX: usize = 100_000;
 pub(crate) struct Seen {
     /// Which role each replica had from when on.
     pub(crate) role_changes: Vec<RoleChange>,
-    /// Who led from when until when, and whose leases ran on unbroken.
+    /// Who led from when until when. A new entry begins whenever a leader has had to grant all leases anew.
     pub(crate) leaderships: Vec<Leadership>,
     /// How often two replicas' digests were compared at one index.
     pub(crate) compared: u64,
@@ -44,13 +44,13 @@ pub(crate) struct Seen {
 /// Observes the replicas of a run. Clones share what was seen.
 #[derive(Clone)]
 pub struct Watch {
-    /// It asks the replicas of these clients, and goes by their clock.
+    /// The watch asks the same replicas as these clients, and uses their clock.
     pub clients: ClientSettings,
     seen: Arc<Mutex<Seen>>,
 }
 
 impl Watch {
-    /// Looks until the handle is dropped.
+    /// Starts polling the replicas, until the returned handle is dropped.
     pub(crate) fn start(clients: &ClientSettings) -> (Watch, AbortOnDropHandle<()>) {
         let watch = Watch { clients: clients.clone(), seen: Arc::default() };
         (watch.clone(), AbortOnDropHandle::new(tokio::spawn(watch.run())))
@@ -109,7 +109,7 @@ impl Watch {
         latest.map(|(id, (at, said))| (*id, said.clone().filter(|_| fresh(*at)))).collect()
     }
 
-    /// All that was seen, when nobody looks any more; roles are in the order of time.
+    /// Takes all that was seen, once polling has ended. Role changes are sorted by time.
     pub(crate) fn take(&self) -> Seen {
         let mut seen = std::mem::take(&mut *self.seen.lock());
         seen.role_changes.sort_by_key(|change| change.at);

@@ -1,10 +1,10 @@
-//! Access control in a run: whether it is enforced, what clients show, and how it is set up.
+//! Access control in a run: whether it is enforced, which credentials clients present, and how it is set up.
 //!
 //! | module | holds |
 //! | --- | --- |
 //! | this file | whether a run enforces it |
-//! | [`proofs`] | the credentials of a run, and what its clients show |
-//! | [`operator`] | has it enforced and changes its mode, by calls to the replicas |
+//! | [`proofs`] | the credentials of a run, and which of them its clients present |
+//! | [`operator`] | turns enforcement on and changes the mode, by calls to the replicas |
 
 pub mod operator;
 pub mod proofs;
@@ -13,15 +13,15 @@ use serde::{Deserialize, Serialize};
 
 use crate::random::Random;
 
-/// Where the stream begins from which [`AccessChoice::BySeed`] is drawn. Nothing else is drawn from a stream that depends
-/// on a name, so that faults and clients make the same choices as without access control.
+/// With the scenario's name, this selects the random stream of [`AccessChoice::BySeed`]. No other stream depends on a name,
+/// so faults and clients make the same choices as without access control.
 const STREAM: u64 = 14;
 
 /// Whether a run enforces access control.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum AccessChoice {
-    /// Half of the runs do. The seed decides for each scenario by itself, so that one seed tests both.
+    /// Half of the runs enforce it. The seed decides for each scenario separately, so that one seed tests both cases.
     #[default]
     BySeed,
     /// Everybody may do everything.
@@ -31,7 +31,7 @@ pub enum AccessChoice {
 }
 
 impl AccessChoice {
-    /// Whether the run with this seed and this scenario enforces it.
+    /// Whether the run with this seed and this scenario enforces access control.
     pub(crate) fn is_enforced(self, seed: u64, scenario: &str) -> bool {
         match self {
             AccessChoice::BySeed => {

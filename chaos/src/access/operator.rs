@@ -1,4 +1,4 @@
-//! The operator who has access control enforced, and changes its mode. Simulations make the same calls.
+//! The operator who turns on access control and changes its mode. Simulations make the same calls.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use crate::workload::settings::Replica;
 
 /// How long a replica may take to answer.
 const PATIENCE: Duration = Duration::from_secs(3);
-/// After all replicas were asked in vain.
+/// The pause before the next round, after the request has failed at every replica.
 const AGAIN: Duration = Duration::from_millis(50);
 
 /// An operator of a cluster. Each call is made at one replica after the other until it succeeds. All calls may
@@ -29,12 +29,12 @@ pub struct AccessOperator<R> {
 }
 
 impl<R: Fn() -> Vec<Replica>> AccessOperator<R> {
-    /// An operator who shows the token of this dialer.
+    /// An operator who presents the token of this dialer.
     pub fn new(dialer: &ReplicaDialer, replicas: R) -> AccessOperator<R> {
         AccessOperator { caller: dialer.caller(), replicas }
     }
 
-    /// Creates the credentials of a run whose brokers belong to these RocketMQ clusters, and has access control enforced.
+    /// Creates the credentials of a run whose brokers belong to these RocketMQ clusters, and enforces access control.
     /// If a call does not succeed in time, the error says why its last try has failed.
     pub async fn enforce(&mut self, clusters: &[&str], within: Duration) -> Result<(), String> {
         let deadline = Instant::now() + within;
@@ -56,12 +56,12 @@ impl<R: Fn() -> Vec<Replica>> AccessOperator<R> {
         Ok(())
     }
 
-    /// Says what happens to calls that are not allowed.
+    /// Sets the access mode, which decides what happens to calls that are not allowed.
     pub async fn set_mode(&mut self, mode: AccessMode, within: Duration) -> Result<(), String> {
         self.insist(&request_for_mode(mode), None, Instant::now() + within).await
     }
 
-    /// Asks one replica after the other, or `only` one, until one has done it.
+    /// Sends the request to each replica in turn, or to `only` one, until one answers 200 or the deadline has passed.
     pub async fn insist(
         &mut self,
         request: &Request,
@@ -104,7 +104,7 @@ fn requests_to_enforce(clusters: &[&str]) -> Vec<Request> {
     let key = SigningKey { access_key: BROKERS.into(), secret_key: token_of(BROKERS).into() };
     requests.push(request_for_proof(BROKERS, &NewProof::SigningKey(key)));
     requests.push(request_for_mode(AccessMode::Enforced));
-    // Replicas that do not know of this yet still accept that credential. The leader must not.
+    // Replicas that have not applied this removal yet still accept the credential. The leader must not.
     requests.push(Request::new(Method::DELETE, path_of(FORMER_OPERATOR), None));
     requests
 }
@@ -113,7 +113,7 @@ fn request_for_proof(credential: &str, proof: &NewProof) -> Request {
     Request::new(Method::POST, format!("{}/proofs", path_of(credential)), Some(json!(proof)))
 }
 
-/// Some calls would be refused in any case, so the change is forced.
+/// Forces the change, because a run always has some calls that enforcement would refuse.
 fn request_for_mode(mode: AccessMode) -> Request {
     let change = PutAccessMode { mode, force: true, ..PutAccessMode::default() };
     Request::new(Method::PUT, "/v1/access/mode", Some(json!(change)))

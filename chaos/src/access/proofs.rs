@@ -1,4 +1,4 @@
-//! The credentials of a run, and what its clients show. Nothing here is secret: the credentials end with the run.
+//! The credentials of a run, and which of them clients present. Nothing here is secret: they end with the run.
 
 use signpost_namesrv::routes::command::RouteCommand;
 use signpost_remoting::{RemotingCommand, SigningKey};
@@ -7,7 +7,7 @@ use crate::history::Call;
 
 /// The credential of all brokers.
 pub(crate) const BROKERS: &str = "brokers";
-/// The credential of operators. Clients need it, too, where they write what belongs to no broker.
+/// The credential of operators. Clients need it, too, for writes that belong to no broker.
 pub(crate) const OPERATORS: &str = "operators";
 /// The credential of a broker that does not exist.
 pub(super) const OTHER_BROKER: &str = "other-broker";
@@ -16,20 +16,20 @@ pub(super) const FORMER_OPERATOR: &str = "former-operator";
 /// No credential has this name.
 const NOBODY: &str = "nobody";
 
-/// The key with which replicas encrypt signing secrets, as their file has it.
+/// The key with which replicas encrypt signing secrets, in the format of their key file.
 pub const SECRETS_KEY: &str = "ZW5jcnlwdHMtdGhlLXNlY3JldHMtb2YtdGVzdC1ydW4=";
 
-/// The token of a credential. Its signing key has the same text as its secret.
+/// The token of a credential. The secret of its signing key is the same text.
 pub(crate) fn token_of(credential: &str) -> String {
     format!("the-token-of-{credential}")
 }
 
-/// Whether callers with this credential may do what they do.
+/// Whether this credential belongs to legitimate callers, and not to intruders.
 pub(crate) fn is_entitled(credential: &str) -> bool {
     [BROKERS, OPERATORS].contains(&credential)
 }
 
-/// What a client shows with its calls.
+/// The proof of identity that a client presents with its calls.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum ClientProof {
     /// Nothing, because access control is open.
@@ -37,7 +37,7 @@ pub enum ClientProof {
     Nothing,
     /// The credential that each call needs.
     Own,
-    /// That of another broker than the one that the client registers.
+    /// The credential of a broker other than the one that the client registers.
     OtherBroker,
     /// A token that no credential has.
     Unknown,
@@ -46,11 +46,11 @@ pub enum ClientProof {
 }
 
 impl ClientProof {
-    /// What those show who may not do what they try.
+    /// The proofs that intruders present. None of them permits what an intruder tries.
     pub const OF_INTRUDERS: [ClientProof; 3] =
         [ClientProof::OtherBroker, ClientProof::Unknown, ClientProof::Removed];
 
-    /// The name of the credential that brokers show.
+    /// The name of the credential that a broker presents.
     fn credential(self) -> Option<&'static str> {
         match self {
             ClientProof::Nothing => None,

@@ -1,7 +1,7 @@
-//! Access control: while it is enforced, nobody changes anything who may not, and nobody else is refused.
+//! Access control: while it is enforced, no unauthorized caller changes anything, and no authorized one is refused.
 //!
-//! Each is judged twice. By the log: which entries had an effect, and in whose name. By the clients: what intruders have
-//! asked for must not be in there under any name, and others must not have been told that they may not do something.
+//! Both rules are judged twice. The log shows which entries had an effect, and in whose name. The clients' history shows
+//! whether an intruder's write took effect under any name, and whether a legitimate client was denied.
 
 use std::collections::BTreeSet;
 
@@ -14,8 +14,8 @@ use super::findings::Judged;
 use crate::access::proofs::is_entitled;
 use crate::history::{Operation, has_effect, identity};
 
-/// Each entry that was applied while access control was enforced, and each refused call. What is counted are the calls of
-/// intruders that were refused.
+/// Judges each entry that was applied while access control was enforced, and each denied call. The count in the result is
+/// the number of intruders' calls that were denied.
 pub(super) fn check(truth: &Truth, operations: &[Operation], first_replicas: u64) -> Judged {
     let mut violations = Vec::new();
     let intruders = || operations.iter().filter(|one| one.is_by_intruder());
@@ -42,9 +42,9 @@ pub(super) fn check(truth: &Truth, operations: &[Operation], first_replicas: u64
             mode = new.unwrap_or(mode);
         }
     }
-    // Before the intruders come, some replicas may not know all credentials yet.
+    // Before the first intruder's call, some replicas may not know all credentials yet.
     let since = intruders().map(|one| one.began).min();
-    // Neither does a replica that was added later, until it has caught up: clients ask another one then.
+    // A replica that was added later lacks them too, until it has caught up. Clients ask another one then.
     let others =
         operations.iter().filter(|one| !one.is_by_intruder() && one.replica <= first_replicas);
     for one in others.filter(|one| one.is_denied() && since.is_some_and(|since| since <= one.began))

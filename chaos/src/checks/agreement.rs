@@ -16,7 +16,7 @@ use signpost_raft::store::journal::JournalRecord;
 /// Each applied command with the first replica that recorded it.
 type Union<'a> = BTreeMap<Index, (NodeId, &'a JournalRecord)>;
 
-/// What all replicas applied together; an error where two of them did not apply the same.
+/// Merges the journals of all replicas. Fails if two records at one index differ.
 pub fn union(journals: &BTreeMap<NodeId, Vec<JournalRecord>>) -> Result<Union<'_>, String> {
     let mut union = Union::new();
     for (node, journal) in journals {
@@ -33,7 +33,7 @@ pub fn union(journals: &BTreeMap<NodeId, Vec<JournalRecord>>) -> Result<Union<'_
     Ok(union)
 }
 
-/// The true sequence, or why there is none.
+/// Replays the journals. Returns the true sequence, or why there is none.
 pub fn check(journals: &BTreeMap<NodeId, Vec<JournalRecord>>) -> Result<Truth, String> {
     let mut truth = Truth::default();
     for (index, (node, record)) in union(journals)? {
@@ -61,16 +61,16 @@ fn describe(record: &JournalRecord) -> String {
 /// An applied command.
 #[derive(Debug, Clone)]
 pub struct AppliedEntry {
-    /// What was applied, without the one who asked for it, and without its time.
+    /// The command that was applied, without its caller and its time.
     pub command: RouteCommand,
     /// Who asked for it, if the log says so.
     pub caller: Option<Caller>,
-    /// What came of it.
+    /// The result of applying it.
     pub outcome: RouteOutcome,
 }
 
 impl AppliedEntry {
-    /// The command as the log has it, but for its time, which decides nothing.
+    /// The command as the log has it, except for its time, which decides nothing.
     fn logged(&self) -> RouteCommand {
         let command = self.command.clone();
         match self.caller.clone() {
@@ -80,11 +80,11 @@ impl AppliedEntry {
     }
 }
 
-/// Every applied command, and the tables after the last one. Entries without a command (membership,
-/// a term's first) have an index and are not in here.
+/// Every applied command, and the tables after the last one. Entries without a command (membership changes, the first entry
+/// of a term) have an index but are not stored here.
 ///
-/// Tables of the past are not kept: whoever wants them has the sequence replayed
-/// ([`Truth::at_each`]), so that a run of hours takes no more memory than its commands do.
+/// Earlier tables are not kept, so that a run of hours takes no more memory than its commands do. To get them, replay the
+/// sequence with [`Truth::at_each`].
 #[derive(Debug, Default)]
 pub struct Truth {
     entries: BTreeMap<Index, AppliedEntry>,
@@ -92,7 +92,7 @@ pub struct Truth {
 }
 
 impl Truth {
-    /// Applies the next command. Indices grow.
+    /// Applies the next command, whose index must be higher than all before. Returns its outcome and the tables' digest.
     pub(super) fn apply(&mut self, index: Index, command: RouteCommand) -> (RouteOutcome, u128) {
         let outcome = step(&mut self.latest, index, command.clone());
         let (caller, command) = match command {
@@ -141,7 +141,7 @@ impl Truth {
 
 fn step(tables: &mut RouteTables, index: Index, command: RouteCommand) -> RouteOutcome {
     let outcome = tables.apply(index, command);
-    // Nobody waits for them here.
+    // Nobody waits for changes here, so they are discarded.
     tables.take_changes();
     outcome
 }

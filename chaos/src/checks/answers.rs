@@ -8,7 +8,7 @@ use signpost_namesrv::routes::{Admission, RouteTables};
 use super::agreement::Truth;
 use crate::history::{Answer, Operation, ReadTarget};
 
-/// Every answer, against the tables at its index.
+/// Checks every answer against the tables at its index.
 pub(super) fn check(truth: &Truth, operations: &[Operation]) -> Vec<String> {
     let answered = operations.iter().filter_map(|one| Some((one.index()?, (one, one.answer()?))));
     let mut violations = Vec::new();

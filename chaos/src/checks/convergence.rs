@@ -8,11 +8,11 @@ use signpost_raft::machine::{Index, NodeId};
 /// The state of the replicas after faults had ended.
 #[derive(Debug, Clone)]
 pub struct Convergence {
-    /// Which moment.
+    /// The name of this moment, for messages.
     pub when: String,
-    /// When it was reached, or given up; since the run began.
+    /// When the replicas had converged, or the wait was given up; since the run began.
     pub at: Duration,
-    /// Why rest was not reached in time, if it was not.
+    /// Why the replicas did not converge in time, if they did not.
     pub failed: Option<String>,
     /// All replicas of the cluster.
     pub replicas: Vec<ReplicaState>,
@@ -27,7 +27,7 @@ pub struct ReplicaState {
     pub leader: Option<NodeId>,
     /// The index that it has applied.
     pub applied: Index,
-    /// Of its tables there.
+    /// The digest of its tables at that index.
     pub digest: u128,
 }
 

@@ -1,6 +1,6 @@
-//! Claim 4: an acknowledged write survives. When all faults are healed, and again when all replicas
-//! have lost their power and come back, every replica stands at or above every acknowledged index,
-//! and its tables are the replay of the whole sequence.
+//! Claim 4: an acknowledged write survives. When all faults are healed, and again when all replicas have lost their power
+//! and come back, every replica has applied every acknowledged index, and its tables equal the replay of the whole
+//! sequence.
 //!
 //! (An acknowledged write that another one displaced from its index is found by `agreement` or
 //! `answers`.)
@@ -9,14 +9,14 @@ use super::agreement::Truth;
 use super::convergence::{Convergence, ReplicaState};
 use crate::history::Operation;
 
-/// Each replica at each moment of rest, against the replay and what had been acknowledged.
+/// Checks each replica at each convergence against the replay and against the writes acknowledged until then.
 pub(super) fn check(
     truth: &Truth,
     operations: &[Operation],
     convergences: &[Convergence],
 ) -> Vec<String> {
     let mut violations = Vec::new();
-    // While rest was not reached a write may be on its way; that is `convergence`'s to judge.
+    // Without convergence a write may still be on its way. The module `convergence` judges that case.
     for Convergence { when, at, replicas, .. } in
         convergences.iter().filter(|one| one.failed.is_none())
     {

@@ -10,7 +10,7 @@ pub(super) const TOLD_MAX: usize = 5;
 /// An invariant that did not hold.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Violation {
-    /// The checker's file.
+    /// The name of the check that found it.
     pub check: String,
     /// What was found.
     pub text: String,
@@ -20,7 +20,7 @@ pub struct Violation {
 }
 
 impl Violation {
-    /// Found by this checker.
+    /// A violation that the check with this name has found.
     pub fn new(check: &str, text: impl Into<String>) -> Violation {
         Violation { check: check.to_owned(), text: text.into(), omitted: None }
     }
@@ -40,9 +40,9 @@ pub struct Judged {
 pub struct CheckResults {
     /// What did not hold.
     pub violations: Vec<Violation>,
-    /// What could not be judged, and why. No pass.
+    /// What could not be judged, and why. A run with such an entry does not pass.
     pub unknown: Vec<Violation>,
-    /// How often each check had something to judge, by its file: one that judged nothing held nothing.
+    /// How often each check had something to judge, by its name. A check that judged nothing proves nothing.
     pub judged: BTreeMap<&'static str, u64>,
 }
 

@@ -1,5 +1,5 @@
-//! Faults that must neither cost the leader its place nor delay clients: a load balancer that starts again,
-//! brokers that crash, a registration of megabytes.
+//! Faults that must neither cause a change of leader nor delay clients: a load balancer that restarts, brokers that crash,
+//! a registration of megabytes.
 
 use std::time::Duration;
 
@@ -13,9 +13,9 @@ const GAP_MAX: Duration = Duration::from_secs(2);
 /// Writes wait while a large registration is replicated and applied, and all replicas share one machine here. So the
 /// gap may be a second longer for this many of its bytes.
 const BYTES_PER_SECOND: u64 = 16 * 1024 * 1024;
-/// A read must take less than this beside a large registration.
+/// A read must take less than this during a large registration.
 const READ_MAX: Duration = Duration::from_secs(1);
-/// Reads are judged beside registrations of at least this size. Beside smaller ones they would only show a busy machine.
+/// Reads are judged during registrations of at least this size. With smaller ones a slow read only shows a busy machine.
 pub(crate) const READS_JUDGED_FROM_BYTES: u64 = 32 * 1024 * 1024;
 /// How long the cluster may take to recover after a fault of another kind.
 const RECOVERY: Duration = Duration::from_secs(3);
@@ -73,7 +73,7 @@ pub(crate) fn check(
     found
 }
 
-/// Whether this is a read that need not wait for a large registration. The list of brokers must, for it counts their topics.
+/// Whether this read need not wait for a large registration. The list of brokers must wait, because it counts topics.
 fn is_prompt_read(call: &Call) -> bool {
     let Call::Read(Read { what, min_index: None, after: None, .. }) = call else { return false };
     *what != ReadTarget::Brokers

@@ -1,11 +1,11 @@
 //! Claims 7 and 8, by the clients' clock.
 //!
-//! Never early: an acknowledged heartbeat or registration that was sent at s renews the lease, and keeps
-//! that registration until s + ttl. Against it stand an `expire` in the log that somebody saw applied
-//! by then, and a linearizable list of brokers that lacks it.
+//! Never early: an acknowledged heartbeat or registration that was sent at s renews the lease, and keeps that registration
+//! until s + ttl. Two things violate this: an `expire` in the log that somebody saw applied before then, and a linearizable
+//! list of brokers that lacks the registration.
 //!
-//! Nor late: while the cluster is steady a linearizable list shows no broker that has been silent for
-//! longer than its ttl, two scans and a commit.
+//! Never late: while the cluster is steady a linearizable list shows no broker that has been silent for longer than its
+//! ttl, two scans and a commit.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -24,15 +24,15 @@ use crate::history::{Call, Operation, Outcome, ReadTarget};
 /// An acknowledged heartbeat or registration.
 pub(super) struct LeaseRenewal<'a> {
     pub(super) operation: &'a Operation,
-    /// Which registration it renews. Stock brokers are not told.
+    /// Which registration it renews. `None` for stock brokers, which are not told their epoch.
     pub(super) epoch: Option<Index>,
     until: Duration,
 }
 
 pub(super) type LeaseRenewals<'a> = BTreeMap<&'a BrokerKey, Vec<LeaseRenewal<'a>>>;
 
-/// Claim 7. With a [`Truth`] the log's expiries are judged, too. A leader's clock may be too quick by so
-/// many percent: its leases are that much shorter.
+/// Claim 7. With a [`Truth`] the log's expiries are judged, too. A leader's clock may run fast by `quick_percent`, which
+/// makes its leases that much shorter.
 pub(crate) fn early(operations: &[Operation], truth: Option<&Truth>, quick_percent: u32) -> Judged {
     let renewals = renewals(operations, quick_percent);
     let mut violations =
@@ -53,7 +53,7 @@ pub(crate) fn early(operations: &[Operation], truth: Option<&Truth>, quick_perce
     Judged { violations, judged: over_http.count() as u64 }
 }
 
-/// Lists that lack a broker, although it had a lease until after the read, and was `expected` with that.
+/// Reports the lists that lack a broker although its lease lasted until after the read, if `expected` returns true.
 pub(super) fn missing(
     operations: &[Operation],
     renewals: &LeaseRenewals<'_>,
@@ -73,7 +73,7 @@ pub(super) fn missing(
     violations
 }
 
-/// The lease that a broker had from one moment until the other, if it had one.
+/// The renewal whose lease covers the whole time from `from` to `until`, if there is one.
 pub(super) fn held<'a, 'b>(
     renewals: &'b [LeaseRenewal<'a>],
     from: Duration,
@@ -86,7 +86,7 @@ pub(super) fn held<'a, 'b>(
 /// Claim 8, in the `steady` times: those with one leader that a quorum hears, and without the mass-expiry brake. The
 /// `slack` is two scans and a commit.
 pub fn late(operations: &[Operation], steady: &[Range<Duration>], slack: Duration) -> Judged {
-    // The calls of each broker, whatever came of them, and its longest ttl.
+    // The calls of each broker, with any outcome, and its longest ttl.
     let mut brokers: BTreeMap<&BrokerKey, (Vec<&Operation>, Duration)> = BTreeMap::new();
     for operation in operations {
         let Some(key) = caller(operation) else { continue };
@@ -173,7 +173,7 @@ fn caller(operation: &Operation) -> Option<&BrokerKey> {
     }
 }
 
-/// Whether this call can renew nothing after that acknowledged registration, however late it arrives.
+/// Whether the call can no longer renew a lease after the registration with this claim and epoch, however late it comes.
 fn is_superseded(call: &Operation, (claim, epoch): (Claim, Index)) -> bool {
     match &call.call {
         Call::Heartbeat(beat) => beat.epoch < epoch,

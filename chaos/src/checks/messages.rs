@@ -12,7 +12,7 @@ fn group_queue<'a>(group: &'a str, place: &'a Place) -> GroupQueue<'a> {
     (group, &place.broker, place.queue)
 }
 
-/// Each item is one thing that was judged, with what is wrong with it.
+/// Each item stands for one thing that was judged, and holds its violation if there is one.
 fn judged(items: impl Iterator<Item = Option<String>>) -> Judged {
     let mut all = Judged::default();
     for wrong in items {
@@ -125,10 +125,10 @@ pub(crate) fn handled(history: &[Entry], by: &str) -> Judged {
     }))
 }
 
-/// Whenever a broker tells a group's progress, the group has handled every message before it. It does not help that
-/// the message is handled later: a kill at that moment would have lost it.
+/// Whenever a broker reports a group's progress, the group has handled every message before it. It does not help that the
+/// message is handled later: a kill at that moment would have lost it.
 pub(crate) fn skips(history: &[Entry]) -> Judged {
-    // Of each queue: the first offset that is not handled, and the handled ones after it.
+    // For each queue: the first offset that is not handled, and the handled ones after it.
     let mut queues: BTreeMap<GroupQueue<'_>, (i64, BTreeSet<i64>)> = BTreeMap::new();
     judged(history.iter().filter_map(|Entry { at_ms, event }| match event {
         Event::Handled { group, place, .. } => {
@@ -149,7 +149,7 @@ pub(crate) fn skips(history: &[Entry]) -> Judged {
     }))
 }
 
-/// A broker tells no less progress than it has acknowledged last, unless a commit without an answer has arrived late.
+/// A broker reports no less progress than it last acknowledged, unless a commit without an answer has arrived late.
 pub(crate) fn progress(history: &[Entry]) -> Judged {
     let (mut acknowledged, mut unanswered) = (BTreeMap::new(), BTreeSet::new());
     judged(history.iter().filter_map(|Entry { at_ms, event }| match event {

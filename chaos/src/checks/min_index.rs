@@ -2,7 +2,7 @@
 
 use crate::history::Operation;
 
-/// Each read that asked for an index, or waited for a change after one.
+/// Checks each read that asked for an index, or waited for a change after one.
 pub(super) fn check(operations: &[Operation]) -> Vec<String> {
     let below = |operation: &&Operation| {
         let asked = operation.read().and_then(|read| read.min_index.max(read.after));

@@ -1,5 +1,5 @@
-//! Checkers, one invariant each. Inputs: the clients' history, the replicas' apply journals, and how
-//! the replicas stood when the faults were gone. All are pure.
+//! Checkers, one invariant each. Inputs: the clients' history, the replicas' apply journals, and the state of the replicas
+//! when the faults were gone. All are pure.
 //!
 //! | file | claim of docs/GUARANTEES.md |
 //! | --- | --- |
@@ -13,8 +13,8 @@
 //! | `leases` | claims 7, 8: from client clocks, neither early nor late |
 //! | [`stock`] | claims 7, 8: of stock brokers, whose processes the run starts and ends |
 //! | `messages` | no acknowledged message is lost (`sends`); in runs of their own, none is stored twice or skipped, and no progress is lost |
-//! | `access` | while access control is enforced, nobody changes anything who may not, and nobody else is refused |
-//! | `harmless` | faults that must neither cost the leader its place nor delay clients |
+//! | `access` | while access control is enforced, no unauthorized caller changes anything, and no other is refused |
+//! | `harmless` | faults that must neither cause a change of leader nor delay clients |
 //! | [`findings`] | what every checker reports |
 //! | [`convergence`] | claim 10: faults gone, one leader and equal tables soon |
 
@@ -48,13 +48,13 @@ use crate::history::{BrokerLifetime, Operation, identity};
 pub struct Evidence {
     /// What clients did.
     pub operations: Vec<Operation>,
-    /// What each replica applied, in all its lives.
+    /// What each replica applied, across all its restarts.
     pub journals: BTreeMap<NodeId, Vec<JournalRecord>>,
     /// The state of the replicas after the last fault was healed, and again after all were restarted.
     pub convergences: Vec<convergence::Convergence>,
     /// The processes of stock brokers.
     pub lifetimes: Vec<BrokerLifetime>,
-    /// By how much a replica's clock may have been too quick, in percent.
+    /// By how much a replica's clock may have run fast, in percent.
     pub clocks_quick_percent: u32,
 }
 

@@ -2,8 +2,8 @@
 //! read began is at or below that read's index, and strictly below the index of a write that began
 //! later.
 //!
-//! A local answer counts among the earlier ones: what a replica has applied is committed. It does
-//! not count among the later ones, for it may be as old as its replica is.
+//! A local answer counts among the earlier ones, because what a replica has applied is committed. It does not count among
+//! the later ones, because it may be as stale as its replica is.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use signpost_raft::machine::Index;
 
 use crate::history::{Call, Operation};
 
-/// Indices against real time.
+/// Checks the order of indices against real time.
 pub(super) fn check(operations: &[Operation]) -> Vec<String> {
     let (moments, mut violations) = (Moments::new(operations), Vec::new());
     for (index, operation) in answered(operations, |one| one.began) {
@@ -31,7 +31,7 @@ pub(super) fn check(operations: &[Operation]) -> Vec<String> {
 
 fn holds(operation: &Operation, index: Index, earlier: Index) -> bool {
     match &operation.call {
-        // A retried one answers with the index at which it was compared, which need not be its own.
+        // A retry is answered with the index at which it was compared with the tables, which need not be its own.
         Call::Write(RouteCommand::Register(_) | RouteCommand::Patch(_)) => index >= earlier,
         Call::Write(_) => index > earlier,
         Call::Read(read) => index >= earlier || !read.linearizable,
@@ -65,13 +65,13 @@ impl<'a> Moments<'a> {
         Moments { not_yet, seen }
     }
 
-    /// When an index had not been applied yet: the latest such moment that is known.
+    /// The latest moment at which this index is known not to have been applied yet.
     pub(super) fn not_yet(&self, index: Index) -> Option<Duration> {
         let later = self.not_yet.partition_point(|(saw, _)| *saw >= index);
         self.not_yet.get(later).map(|(_, read)| read.began)
     }
 
-    /// The first call to end that showed that an index had been applied.
+    /// Of the calls that show that this index had been applied, the one that ended first.
     pub(super) fn seen(&self, index: Index) -> Option<&'a Operation> {
         self.seen.get(self.seen.partition_point(|(saw, _)| *saw < index)).map(|(_, call)| *call)
     }

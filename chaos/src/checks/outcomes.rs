@@ -1,7 +1,7 @@
 //! Outcomes mean what they say (docs/GUARANTEES.md, "Outcomes"): a refused write never happens, an
 //! unknown one at most once, and a retry changes nothing (claim 5).
 //!
-//! Judged for writes that carry something unique; their tries under one identity count together.
+//! Only writes that carry something unique are judged. All attempts with one identity count together.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +11,7 @@ use signpost_raft::machine::Index;
 use super::agreement::Truth;
 use crate::history::{Operation, Outcome, has_effect, identity};
 
-/// Each write in the log, against those who asked for it.
+/// Checks each write in the log against the calls that asked for it.
 pub(super) fn check(truth: &Truth, operations: &[Operation]) -> Vec<String> {
     let mut effects: BTreeMap<String, Vec<Index>> = BTreeMap::new();
     for (index, entry) in truth.entries() {
@@ -21,7 +21,7 @@ pub(super) fn check(truth: &Truth, operations: &[Operation]) -> Vec<String> {
     }
     let tries = operations.iter().filter_map(|one| Some((identity(one.write()?)?, one)));
     let tries = tries.into_group_map();
-    // A broker that no client ever wrote as is somebody else's: an embedded one, for instance.
+    // A broker that no client has written for does not belong to the workload. It may be an embedded one.
     let owned: BTreeSet<&str> = tries.keys().map(|identity| owner(identity)).collect();
     let mut violations = Vec::new();
     for (identity, at) in &effects {

@@ -2,12 +2,12 @@
 //! run itself starts and ends.
 //!
 //! Never early: a broker whose process lives, and whose registration was acknowledged less than its ttl ago,
-//! is not removed, whatever became of its connections. The exception is one that no replica may dial, and that has
+//! is not removed, whatever happened to its connections. The exception is a broker that no replica may dial, and that has
 //! closed a connection itself.
 //!
-//! Nor late: one whose process has ended is gone soon, while the cluster is steady, because its port refuses. Where
-//! replicas may not dial that port, only the end of its lease is promised. The same holds after all replicas were
-//! stopped at once, until the broker has registered again.
+//! Never late: a broker whose process has ended is gone soon while the cluster is steady, because its port refuses
+//! connections. Where replicas may not dial that port, only the end of its lease is promised. The same holds after all
+//! replicas were stopped at once, until the broker has registered again.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -24,7 +24,7 @@ use crate::history::{BrokerLifetime, Operation, Outcome};
 
 /// A stock broker whose port refuses is gone within this time.
 pub const REFUSED: Duration = Duration::from_millis(1_500);
-/// A silent one is gone within this time after its ttl.
+/// A silent stock broker is gone within this time after its ttl.
 pub const SILENT: Duration = Duration::from_secs(2);
 
 /// When a broker whose process has ended must be gone.
@@ -34,9 +34,9 @@ pub struct RemovalBounds {
     pub steady: Vec<Range<Duration>>,
     /// When all replicas were stopped at once.
     pub all_stopped: Vec<Duration>,
-    /// After the end of its process, where its port may be dialled.
+    /// The time allowed after the end of its process, if its port may be dialled.
     pub refused: Duration,
-    /// After the end of its lease, in any case.
+    /// The time allowed after the end of its lease, in any case.
     pub silent: Duration,
 }
 
@@ -47,7 +47,7 @@ pub(super) fn early(
     truth: Option<&Truth>,
 ) -> Judged {
     let renewals = renewals(operations, 0);
-    // Whether the process that renewed a lease of a stock broker lived until the end of this call.
+    // Whether the stock broker's process that made this renewal lived until the call `seen` ended.
     let lived = |key: &BrokerKey, renewal: &LeaseRenewal<'_>, seen: &Operation| {
         renewal.epoch.is_none()
             && lifetimes.iter().any(|life| {
@@ -75,7 +75,7 @@ pub(super) fn early(
     Judged { violations, judged: of_stock.count() as u64 }
 }
 
-/// Whether a registration of this broker got no answer between these two calls. It closes that connection then.
+/// Whether a registration of this broker got no answer between these two calls. The broker closes its connection then.
 fn gave_up(operations: &[Operation], key: &BrokerKey, from: &Operation, to: &Operation) -> bool {
     operations.iter().any(|call| {
         call.stock_broker() == Some(key)
@@ -84,8 +84,8 @@ fn gave_up(operations: &[Operation], key: &BrokerKey, from: &Operation, to: &Ope
     })
 }
 
-/// Claim 8. It counts the ends of processes that a read has followed in time. For each end in steady times, it also
-/// returns how long that broker was still to be seen, at most.
+/// Claim 8. It counts the ended processes that a later read could judge. For each process that ended in a steady time, it
+/// also returns an upper bound on how long its broker stayed listed.
 pub fn late(
     operations: &[Operation],
     lifetimes: &[BrokerLifetime],

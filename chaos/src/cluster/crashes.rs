@@ -25,7 +25,7 @@ impl Cluster {
         self.reap(name);
         let (mut process, begun) = (self.local.take(name)?, Instant::now());
         let end = process.stop(STOP_GRACE).await?;
-        // One that has just started does not handle the signal yet, and one that takes too long is killed.
+        // A process that has just started does not handle the signal yet, and one that takes too long is killed.
         if !end.success() && end.signal() != Some(SIGTERM) && begun.elapsed() < STOP_GRACE {
             self.record_crash(&process, &describe_exit(end));
         }

@@ -1,6 +1,5 @@
-//! The cluster of a run: replicas and embedded brokers behind a network that faults can disturb. Starting and
-//! stopping processes is [`signpost_local`]'s; what is added here is the network, which replicas may end,
-//! and access control.
+//! The cluster of a run: replicas and embedded brokers behind a network that faults can disturb. [`signpost_local`] starts
+//! and stops the processes. This module adds the network, the record of which replicas may end, and access control.
 
 mod crashes;
 
@@ -42,8 +41,8 @@ pub(crate) struct Expected {
     pub(crate) removed: bool,
     /// Whether a replica has moved to other ports since this one was last started.
     is_outdated: bool,
-    /// Held while it is started, killed or stopped. Without it one fault could start a replica whose former process
-    /// another one is still ending, and which has its ports until then.
+    /// Held while the replica is started, killed or stopped. Without it, one fault could start the replica while another is
+    /// still ending its former process, which holds the ports until then.
     changing: Arc<AsyncMutex<()>>,
 }
 
@@ -188,7 +187,7 @@ impl Cluster {
         self.plans().map(|(_, plan)| plan.http.to_string()).collect()
     }
 
-    /// Where the members accept stock programs.
+    /// Where the members serve RocketMQ's protocol to stock programs.
     pub(crate) fn remoting(&self) -> Vec<Replica> {
         self.plans().map(|(id, plan)| (id, plan.remoting.to_string())).collect()
     }
@@ -212,7 +211,7 @@ impl Cluster {
         let plan = self.local.plan(id).filter(|_| self.local.pid(id).is_none());
         let Some(mut plan) = plan else { return Ok(()) };
         // As an operator does, each replica is told where all members are now. Any two of them may have moved.
-        // One whose removal is under way is told its own address, too: it may still be elected, and must be found then.
+        // A replica that is being removed is told its own address, too: it may still be elected, and must be found then.
         let mut peers: BTreeMap<_, _> = self.plans().map(|(id, plan)| (id, plan.peer)).collect();
         peers.insert(id, plan.peer);
         let peers: Vec<String> = peers.iter().map(|(id, peer)| format!("{id}={peer}")).collect();
@@ -258,7 +257,7 @@ impl Cluster {
         Ok(id)
     }
 
-    /// Starts the members again that were started before another one moved.
+    /// Restarts the members that were started before another one moved.
     pub(crate) async fn restart_with_new_peers(&self) -> Result<(), Error> {
         for id in self.members_where(|replica| replica.is_outdated) {
             self.restart(id).await?;
@@ -308,7 +307,7 @@ impl Cluster {
         AccessOperator::new(&dialer, || self.http())
     }
 
-    /// A client of all members. It shows the credential of a broker, and that of an operator where a call needs one.
+    /// A client of all members. It presents the credential of a broker, or that of an operator where a call needs it.
     pub(crate) fn client(&self) -> Result<Client, Error> {
         let own_token = |name| self.enforces_access.then(|| Secret::from(token_of(name)));
         let admin_token = own_token(OPERATORS).unwrap_or_else(|| self.token.clone());

@@ -1,5 +1,5 @@
-//! Faults around brokers: embedded and stock ones that die, a load balancer before port 9876 that starts
-//! again, storms of registrations, and large ones.
+//! Faults around brokers: embedded and stock brokers that die, a restart of the load balancer in front of port 9876, storms
+//! of registrations, and large registrations.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use signpost_local::Error;
 use super::ActiveFault;
 use crate::workload::crowds;
 
-/// How long a stock broker that has died is looked for: longer than its lease.
+/// How long to wait for a dead stock broker to leave the routes: longer than its lease.
 const GONE_TIMEOUT: Duration = Duration::from_secs(12);
 
 pub(super) async fn restart_balancer(fault: &ActiveFault<'_>) -> Result<(), Error> {
@@ -26,7 +26,7 @@ pub(super) async fn churn(fault: &ActiveFault<'_>) -> Result<(), Error> {
     cluster.start_broker(name)
 }
 
-/// One in four is back at once; of the others it is seen how long they stay in the routes.
+/// Kills a stock broker. One time in four it is back at once; otherwise this measures how long it stays in the routes.
 pub(super) async fn crash(fault: &ActiveFault<'_>) -> Result<(), Error> {
     let (stock, choice) = (&fault.testbed.stock, fault.planned.choice);
     let process = &stock[choice as usize % stock.len()];

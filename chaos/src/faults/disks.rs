@@ -16,23 +16,23 @@ use super::testbed::Testbed;
 use super::{ActiveFault, members};
 use crate::random::Random;
 
-/// What fills the disk up, beside the replica's own files.
+/// The name of the file that fills the disk up, beside the replica's own files.
 const FILLER: &str = "filler";
-/// How long a replica may take to show what became of a full or damaged disk: to stop, or to be well.
+/// How long a replica with a full or damaged disk may take to either stop or be ready.
 const SHOW_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long it is to be well before it counts as having outlived it: by then it has written again,
-/// and a write that had failed has stopped it.
+/// How long a replica must stay ready to count as having survived the disk fault. By then it has written again, and a
+/// failed write would have stopped it.
 const WELL_FOR: Duration = Duration::from_secs(1);
 /// How often a replica is started while its disk is still full.
 const STARTS_IN_VAIN: usize = 2;
-/// Between two looks.
+/// How often the replica's state is checked.
 const LOOK_INTERVAL: Duration = Duration::from_millis(50);
 /// How much of a file is damaged: places, and bytes at each.
 const PLACES: usize = 24;
 const PLACE_BYTES: usize = 512;
 
-/// Fills the small file system of the leader, or of a follower, and makes room again. Before that, a replica that has
-/// stopped is started in vain, as a supervisor does; one that stops later is started again, too.
+/// Fills the small file system of the leader, or of a follower, and frees it again. A replica that stops is restarted, as a
+/// supervisor would do: both while its disk is still full, and afterwards.
 pub(super) async fn fill(fault: &ActiveFault<'_>) -> Result<(), Error> {
     let (testbed, cluster) = (fault.testbed, &fault.testbed.cluster);
     let (leader, follower, _) = fault.targets()?;
@@ -72,7 +72,7 @@ fn fill_up(path: &Path) -> Result<u64, Error> {
     }
 }
 
-/// How it ended, unless it is well, or another fault has taken it away.
+/// Waits for the replica to end, and returns how. `None`: it stays ready, another fault has stopped it, or time is up.
 async fn await_end(testbed: &Testbed, node: NodeId) -> Option<String> {
     let begun = Instant::now();
     let mut well_since = None;
@@ -115,7 +115,7 @@ pub(super) async fn damage(fault: &ActiveFault<'_>) -> Result<(), Error> {
         }
         None => "the damage lay where nothing was read".to_owned(),
     };
-    // What it has can no longer be trusted, noticed or not.
+    // Its data can no longer be trusted, whether it noticed the damage or not.
     cluster.kill(node).await;
     let new = members::replace(testbed, node).await?;
     let file = file.file_name().unwrap_or_default().display();

@@ -21,7 +21,7 @@ macro_rules! kinds {
                 match self { $(FaultKind::$kind => Group::$group,)* }
             }
 
-            /// What else it may coincide with: faults of one lane follow each other.
+            /// Faults of one lane follow each other. Faults of different lanes may overlap.
             pub(crate) fn lane(self) -> Lane {
                 match self { $(FaultKind::$kind => Lane::$lane,)* }
             }
@@ -49,13 +49,13 @@ kinds! {
     Transfer in Transfer, Cluster, 50 .. 200;
     /// SIGSTOP of the leader for longer than an election takes.
     PauseLeader in Pause, Cluster, 900 .. 2000;
-    /// The same for a moment that no election fits in.
+    /// SIGSTOP of the leader for less time than an election takes.
     PauseLeaderShort in Pause, Cluster, 40 .. 120;
     /// SIGSTOP of a follower.
     PauseFollower in Pause, Cluster, 600 .. 1800;
-    /// The leader reaches no other replica, nor they it.
+    /// The leader reaches no other replica, and none reaches it.
     MinorityLeader in Network, Cluster, 800 .. 2000;
-    /// The same for a follower.
+    /// A follower reaches no other replica, and none reaches it.
     IsolatedFollower in Network, Cluster, 600 .. 2000;
     /// The replicas fall into two halves, the leader in the smaller one.
     Split in Network, Cluster, 800 .. 2000;
@@ -75,13 +75,13 @@ kinds! {
     SlowLinks in Network, Cluster, 1000 .. 2500;
     /// A part of what replicas send to each other is lost.
     LossyLinks in Network, Cluster, 1000 .. 2500;
-    /// Replicas are 80 ms away from each other, there and back.
+    /// The round trip between replicas takes 80 ms.
     FarLinks in Network, Cluster, 1000 .. 2500;
-    /// A replica's log goes to a file system without room. It is to go on, and to stop when it is asked to.
+    /// A replica's log goes to a full file system. The replica must keep working, and stop when it is asked to.
     LogFull in Logs, Cluster, 1000 .. 2000;
-    /// The same, with a log that goes to a pipe whose reader has ended.
+    /// Like `LogFull`, with a log that goes to a pipe whose reader has ended.
     LogClosed in Logs, Cluster, 1000 .. 2000;
-    /// The same, with a pipe that is full and that nobody reads.
+    /// Like `LogFull`, with a pipe that is full and that nobody reads.
     LogStalled in Logs, Cluster, 1000 .. 2000;
     /// A replica starts again on other ports.
     NewAddress in Addresses, Cluster, 100 .. 400;
@@ -89,7 +89,7 @@ kinds! {
     NewAddresses in Addresses, Cluster, 100 .. 400;
     /// A replica's file system is full.
     DiskFull in Disk, Cluster, 800 .. 1500;
-    /// A stopped replica's files are damaged. It is to stop with a clear message, and is replaced.
+    /// A stopped replica's files are damaged. It must stop with a clear message, and is replaced.
     DiskDamaged in Disk, Members, 100 .. 300;
     /// A replica dies for ever, and another one takes its place.
     ReplaceDead in Members, Members, 100 .. 300;
@@ -101,7 +101,7 @@ kinds! {
     Shrink in Members, Members, 500 .. 1500;
     /// A follower is away until the log that it lacks is gone, and needs a snapshot.
     Starve in Snapshot, Cluster, 200 .. 500;
-    /// The same for much longer: brokers crash meanwhile.
+    /// Like `Starve`, but for much longer, so that brokers crash meanwhile.
     LongAway in Snapshot, Cluster, 7000 .. 10000;
     /// A replica starts again on a monotonic clock that has jumped ahead by hours.
     ClockJump in Clock, Cluster, 100 .. 400;
@@ -111,7 +111,7 @@ kinds! {
     RegisterStorm in Brokers, Members, 300 .. 800;
     /// A stock broker's process ends, and starts again at once or when its route has gone.
     StockBrokerCrash in Brokers, Brokers, 100 .. 600;
-    /// The load balancer before port 9876 ends with all its connections, and starts again.
+    /// The load balancer in front of port 9876 ends with all its connections, and starts again.
     BalancerRestart in Brokers, Brokers, 100 .. 1500;
     /// A stock broker registers so many topics that they take megabytes.
     LargeRegistration in Brokers, Members, 300 .. 800;
@@ -119,7 +119,7 @@ kinds! {
     AccessMode in Access, Access, 200 .. 2000;
 }
 
-/// Kinds that one asks for together. The list above says which belong to each.
+/// Kinds of faults that can be requested by one name. The list above says which belong to each group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Display)]
 #[display(rename_all = "lowercase")]
 pub(crate) enum Group {
@@ -144,11 +144,11 @@ pub(crate) enum Group {
 pub(crate) enum Lane {
     /// Processes, their links and disks.
     Cluster,
-    /// What takes long: membership, storms.
+    /// Faults that take long: changes of membership, storms.
     Members,
     /// Brokers and their load balancer. These faults leave the replicas alone.
     Brokers,
-    /// What an operator does beside all that.
+    /// Changes of the access mode by an operator.
     Access,
 }
 
@@ -157,14 +157,14 @@ impl Lane {
 }
 
 impl FaultKind {
-    /// Whether such a fault must neither cost the leader its place nor delay clients.
+    /// Whether such a fault must neither cause a change of leader nor delay clients.
     pub(crate) fn is_harmless(self) -> bool {
         let others = [Self::AccessMode, Self::FarLinks, Self::LargeRegistration];
         self.lane() == Lane::Brokers || others.contains(&self)
     }
 
-    /// The kinds that a name stands for: that of one, or of a group, or `all` or `none`. The error says which names
-    /// there are.
+    /// The kinds that a name stands for. It is the name of a kind or of a group, or `all` or `none`. The error says which
+    /// names there are.
     pub(crate) fn named(name: &str) -> Result<Vec<FaultKind>, String> {
         let is_meant =
             |kind: &Self| ["all", &kind.to_string(), &kind.group().to_string()].contains(&name);

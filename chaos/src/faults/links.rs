@@ -10,7 +10,7 @@ use crate::network::shapes::{between, bridge, from, isolated, ring, to};
 use crate::network::{Link, Trouble};
 use crate::random::Random;
 
-/// How long a flapping link is cut, and how long it is well.
+/// The range of the time for which a flapping link is cut. Between two cuts it works for half of such a time.
 const FLAP_MS: (u64, u64) = (200, 600);
 
 pub(super) async fn make(fault: &ActiveFault<'_>) -> Result<(), Error> {
@@ -20,7 +20,7 @@ pub(super) async fn make(fault: &ActiveFault<'_>) -> Result<(), Error> {
         FaultKind::MinorityLeader => (vec![leader], isolated(leader, &all), Trouble::Cut),
         FaultKind::IsolatedFollower => (vec![follower], isolated(follower, &all), Trouble::Cut),
         FaultKind::Split => {
-            // As many with the leader as make no majority.
+            // The leader's side is as large as it can be while the other side is a majority.
             let with = (all.len() - 1) / 2;
             let (few, many) = all.split_at(with.max(1));
             (few.to_vec(), between(few, many), Trouble::Cut)
@@ -43,7 +43,7 @@ pub(super) async fn make(fault: &ActiveFault<'_>) -> Result<(), Error> {
     testbed.repair_links().await
 }
 
-/// The leader of the beginning is cut off and comes back, again and again, for as long as it lasts.
+/// Cuts off and reconnects the replica that led when the fault began, again and again, until the fault ends.
 async fn flap(fault: &ActiveFault<'_>, leader: NodeId, all: &[NodeId]) -> Result<(), Error> {
     fault.begins([leader], "");
     let mut random = Random::fork(fault.planned.choice, 2);

@@ -1,4 +1,4 @@
-//! Changes of membership, while other faults go on: each step is asked for until the members show
+//! Changes of membership, while other faults go on. Each step is requested again until the leader's list of members shows
 //! that it was done.
 
 use std::time::Duration;
@@ -20,7 +20,7 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(15);
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the cluster may take to have a leader after that.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(30);
-/// Between two tries.
+/// The pause between two attempts.
 const AGAIN: Duration = Duration::from_millis(150);
 /// A cluster is not made smaller than this.
 const VOTERS_MIN: usize = 3;
@@ -48,7 +48,7 @@ pub(super) async fn make(fault: &ActiveFault<'_>) -> Result<(), Error> {
         }
         FaultKind::Shrink => {
             remove(testbed, follower).await?;
-            // Two are made three at once: with one of two gone there is no quorum.
+            // A cluster of two gets a third voter at once, because losing one of two would lose the quorum.
             if all.len() > VOTERS_MIN {
                 fault.lasts([follower], "").await;
             }
@@ -64,8 +64,8 @@ pub(super) async fn make(fault: &ActiveFault<'_>) -> Result<(), Error> {
     Ok(())
 }
 
-/// Whoever takes a replica away for ever takes it from a cluster of the usual size: a change that could not be
-/// made in time may have left a smaller one.
+/// Adds voters until there are [`VOTERS_MIN`]. A fault calls this before it takes a replica away for ever, because an
+/// earlier change that timed out may have left fewer.
 pub(super) async fn refill(testbed: &Testbed) -> Result<(), Error> {
     while testbed.voters().len() < VOTERS_MIN {
         add(testbed).await?;
@@ -73,13 +73,13 @@ pub(super) async fn refill(testbed: &Testbed) -> Result<(), Error> {
     Ok(())
 }
 
-/// Removes a replica, and then adds a new one. Returns its number.
+/// Removes a replica, and then adds a new one. Returns the new one's number.
 pub(super) async fn replace(testbed: &Testbed, old: NodeId) -> Result<NodeId, Error> {
     remove(testbed, old).await?;
     add(testbed).await
 }
 
-/// Starts an empty replica under a new number, and has it added and promoted; answers its number.
+/// Starts an empty replica under a new number, adds it to the cluster and promotes it. Returns its number.
 async fn add(testbed: &Testbed) -> Result<NodeId, Error> {
     let id = testbed.cluster.start_joining().await?;
     let peer = testbed.cluster.local.plan(id).map(|plan| plan.peer.to_string());
@@ -91,8 +91,8 @@ async fn add(testbed: &Testbed) -> Result<NodeId, Error> {
 /// Finishes changes that faults have given up halfway, as an operator does.
 ///
 /// Members that were started before another one moved cannot find that one while there is no leader. They are started
-/// again with all addresses (docs/GUARANTEES.md, "An address is no identity"). Then members are removed that
-/// were given up, and every replica is added and promoted that should be a voter and is none: it would never be ready.
+/// again with all addresses (docs/GUARANTEES.md, "An address is no identity"). Then the members that were given up are
+/// removed. Every replica that should be a voter is promoted or replaced, because it would never be ready otherwise.
 pub(crate) async fn finish_changes(testbed: &Testbed) -> Result<(), Error> {
     let client = testbed.cluster.client()?;
     if retry(QUORUM_TIMEOUT, AGAIN, || client.brokers(ReadMode::Linearizable)).await.is_err() {
@@ -154,7 +154,7 @@ enum Step {
     Remove(NodeId),
 }
 
-/// Asks until the leader's members show that it was done.
+/// Requests the step again and again, until the leader's list of members shows that it was done.
 async fn until(testbed: &Testbed, step: &Step) -> Result<(), Error> {
     let client = testbed.cluster.client()?;
     let begun = Instant::now();

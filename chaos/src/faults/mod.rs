@@ -5,7 +5,7 @@
 //! | [`kind`] | the kinds of faults, and their names on the command line |
 //! | `schedule` | which fault when, from the seed alone (pure) |
 //! | `testbed` | the cluster and everything around it that faults act upon |
-//! | this file | makes the faults of each lane, one after the other; the fault that goes on |
+//! | this file | injects the faults of each lane, one after the other; the state of an active fault |
 //! | `processes`, `links`, `disks`, `members`, `brokers` | the faults, by what they affect: how each begins and ends |
 //! | [`record`] | which fault affected which replicas, and when |
 
@@ -33,18 +33,18 @@ use self::schedule::PlannedFault;
 use self::testbed::Testbed;
 use crate::random::Random;
 
-/// A fault whose beginning and end take longer together is given up, and recorded as failed.
+/// A fault is given up, and recorded as failed, if it takes this much longer than its planned duration.
 const INJECTION_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a change of the access mode may take, other faults included.
 const MODE_TIMEOUT: Duration = Duration::from_secs(25);
 
-/// A fault that goes on, as the code that makes it sees it.
+/// A fault in progress, as the code that injects it sees it.
 struct ActiveFault<'a> {
     testbed: &'a Testbed,
     planned: PlannedFault,
-    /// The place of its record.
+    /// The index of its record in the recorder's list of faults.
     record: usize,
-    /// Ends it before its time.
+    /// Ends the fault early.
     stop: &'a CancellationToken,
 }
 
@@ -71,7 +71,7 @@ impl ActiveFault<'_> {
         self.change_record(|record| (record.nodes, record.note) = (nodes.into(), what.into()));
     }
 
-    /// The same, and lets it last for its time.
+    /// Records the fault like `begins`, and waits for its planned duration.
     async fn lasts(&self, nodes: impl Into<Vec<NodeId>>, what: impl Into<String>) {
         self.begins(nodes, what);
         self.stop.run_until_cancelled(sleep(self.planned.hold)).await;

@@ -1,5 +1,5 @@
-//! Faults of whole processes: replicas that are killed, paused or starved, and such that start again on other ports,
-//! by another clock, or without their log.
+//! Faults of whole processes: replicas that are killed, paused or left behind, and replicas that restart on other ports,
+//! with a clock that has jumped, or with a log that cannot be written.
 
 use std::time::Duration;
 
@@ -14,11 +14,11 @@ use super::testbed::Testbed;
 /// How long a replica that was restarted may take to be ready, and then to lead.
 const READY_TIMEOUT: Duration = Duration::from_secs(15);
 const LEAD_TIMEOUT: Duration = Duration::from_secs(10);
-/// Between two tries.
+/// The pause between two attempts.
 const AGAIN: Duration = Duration::from_millis(100);
-/// The words of [`signpost_local::process::describe_exit`] for a replica that stopped in order.
+/// What [`signpost_local::process::describe_exit`] returns for a replica that stopped gracefully.
 const AS_ASKED: &str = "stopped as asked";
-/// How long the log may take to be cut above what a starved follower has.
+/// How long the leader may take to purge its log beyond what the killed follower has applied.
 const STARVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long one replica may take to return its metrics.
 const METRICS_TIMEOUT: Duration = Duration::from_millis(500);
@@ -84,7 +84,7 @@ async fn rolling_restart(fault: &ActiveFault<'_>, all: &[NodeId]) -> Result<(), 
     let cluster = &fault.testbed.cluster;
     for node in all.iter().rev() {
         cluster.restart(*node).await?;
-        // Another fault may keep it from that; the next one is stopped all the same.
+        // Another fault may keep it from becoming ready. The next replica is stopped anyway.
         let _ = cluster.local.until_ready(*node, READY_TIMEOUT).await;
     }
     Ok(())
@@ -99,7 +99,7 @@ async fn move_away(fault: &ActiveFault<'_>, nodes: &[NodeId]) -> Result<(), Erro
     fault.testbed.cluster.start_replicas(nodes).await
 }
 
-/// Kills a follower and waits until the leader has cut its log above all that the follower has.
+/// Kills a follower and waits until the leader has purged its log beyond all that the follower has applied.
 async fn starve(fault: &ActiveFault<'_>, follower: NodeId) -> Result<(), Error> {
     let testbed = fault.testbed;
     let had = testbed.watch.statuses().get(&follower).cloned().flatten().map(|said| said.applied);
@@ -128,7 +128,7 @@ async fn break_log(fault: &ActiveFault<'_>, node: NodeId, output: LogOutput) -> 
     let (testbed, cluster) = (fault.testbed, &fault.testbed.cluster);
     cluster.set_log_output(node, output);
     cluster.restart(node).await?;
-    // From here on it is to be ended whatever happens, or it would keep that log.
+    // From here on the replica must be restarted whatever happens, or it would keep the broken log.
     let failure = if let Err(error) = cluster.local.until_ready(node, READY_TIMEOUT).await {
         Some(format!("did not come up without its log: {error}"))
     } else {
@@ -147,14 +147,14 @@ async fn break_log(fault: &ActiveFault<'_>, node: NodeId, output: LogOutput) -> 
     Ok(())
 }
 
-/// Hands it the leadership until it has it.
+/// Transfers leadership to this replica until it leads. Returns false if time is up first.
 async fn leads(testbed: &Testbed, node: NodeId) -> bool {
     let attempt = || async {
         if testbed.watch.leader().is_some_and(|(_, leader)| leader == node) {
             return Ok(());
         }
         if let Ok(client) = testbed.cluster.client() {
-            // One that is refused is tried again.
+            // A refused transfer is tried again.
             let _ = client.transfer_leadership(node).await;
         }
         Err(())

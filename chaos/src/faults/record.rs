@@ -15,7 +15,7 @@ pub struct FaultRecord {
     pub(crate) nodes: Vec<NodeId>,
     /// Term and number of the leader when it began, by that replica's own status.
     pub(crate) leader: Option<(Term, NodeId)>,
-    /// Since the run's start.
+    /// When it began, since the run's start.
     pub(crate) began: Duration,
     /// When it ended; `None` while it goes on.
     pub ended: Option<Duration>,
@@ -37,7 +37,7 @@ impl FaultRecord {
         self.began <= until && self.ended.is_none_or(|ended| from <= ended)
     }
 
-    /// Whether the leader of its beginning is among the replicas concerned.
+    /// Whether the replica that led when the fault began is among the replicas concerned.
     pub(crate) fn is_on_leader(&self) -> bool {
         self.leader.is_some_and(|(_, leader)| self.nodes.contains(&leader))
     }

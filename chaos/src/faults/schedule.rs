@@ -1,5 +1,5 @@
-//! Which fault when, how long, and with which choices: a pure function of the seed, so that a seed
-//! names a run. Which replica a fault affects depends on its choices and on who leads at that moment.
+//! Which fault comes when, how long it lasts, and its random choices. This is a pure function of the seed, so a seed
+//! identifies a run. Which replica a fault affects depends on its choices and on who leads at that moment.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ const ACCESS_GAPS: u64 = 10;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct PlannedFault {
     pub(super) kind: FaultKind,
-    /// How long after the end of the one before in its lane.
+    /// The pause between the end of the previous fault in its lane and its start.
     pub(super) gap: Duration,
     /// How long it lasts.
     pub(super) hold: Duration,
@@ -20,8 +20,8 @@ pub(crate) struct PlannedFault {
     pub(super) choice: u64,
 }
 
-/// The faults of one lane, without end, of these kinds; one that is listed twice comes twice as often. This many
-/// milliseconds, from and to, lie between two of them.
+/// An endless sequence of those of `kinds` that belong to this lane. A kind that is listed twice comes twice as often.
+/// `gap_ms` is the range of the pause between two faults.
 pub(crate) fn schedule(
     seed: u64,
     lane: Lane,

@@ -25,9 +25,9 @@ pub(crate) struct Testbed {
     pub(crate) watch: Watch,
     /// What clients need. Storms need it too, because they are a workload as well as a fault.
     pub(crate) clients: ClientSettings,
-    /// Stock brokers; every other one connects through the balancer.
+    /// Stock brokers. Every second one connects through the balancer.
     pub(super) stock: Vec<StockProcess>,
-    /// A load balancer before the replicas' port 9876.
+    /// A load balancer in front of the replicas' port 9876.
     pub(super) balancer: Proxy,
     pub(super) scenario: Scenario,
     storms: AtomicU64,
@@ -68,8 +68,8 @@ impl Testbed {
         Ok(())
     }
 
-    /// Adds what a replica without a log was found to do, unless a change of members went on since that fault began:
-    /// what another fault may have brought about is nobody's failure.
+    /// Records how a replica with a broken log behaved. The result is dropped if a change of members has gone on since the
+    /// log fault began, because that change may have caused a failure.
     pub(super) fn judge_log(&self, found: Result<(), String>) {
         let records = self.clients.recorder.faults.lock();
         let of_lane = |lane| records.iter().rev().filter(move |one| one.kind.lane() == lane);

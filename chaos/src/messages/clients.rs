@@ -14,10 +14,10 @@ use crate::workload::sends::send_one;
 
 const PULL_GROUP: &str = "chaos-pulls";
 const SEND_PAUSE: Duration = Duration::from_millis(30);
-/// Between two looks at the progress, and the time for which a pull consumer reads.
+/// The pause between two checks of the progress, and the time for which a pull consumer reads.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// Sends one message after the other until it is stopped. The `sender` distinguishes them from those of others.
+/// Sends one message after the other until it is stopped. `sender` makes their ids differ from those of other senders.
 pub(super) async fn send(
     sender: usize,
     producer: &Producer,
@@ -32,7 +32,7 @@ pub(super) async fn send(
     }
 }
 
-/// Writes down what the consumer processes have handled, and the progress that brokers tell of their group.
+/// Records what the consumer processes have handled, and the progress that brokers report for their group.
 pub(super) async fn watch_group(
     client: &Client,
     mut file: HandledFile,
@@ -54,8 +54,8 @@ pub(super) async fn watch_group(
     }
 }
 
-/// Reads these queues with one short-lived pull consumer after the other. A member of a group stores its progress in
-/// the background. Only a pull consumer learns which progress was acknowledged, and its successor shows what is left of it.
+/// Reads these queues with one short-lived pull consumer after the other. A group member stores its progress in the
+/// background, so only a pull consumer learns which progress was acknowledged. The next one shows whether it was kept.
 pub(super) async fn pull(
     client: &Client,
     queues: &[MessageQueue],

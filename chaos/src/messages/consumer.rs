@@ -17,9 +17,9 @@ use crate::stored;
 
 /// Clients of a `namesrvAddr` have routes that are up to this old. So they go on using masters that were replaced.
 const ROUTE_POLL: Duration = Duration::from_secs(3);
-/// Messages in work at once.
+/// How many messages are handled at once.
 const CONCURRENCY: usize = 64;
-/// Progress is stored often, so that a kill often finds it just behind a message that is in work.
+/// Progress is stored often, so that a kill often finds it just behind a message that is being handled.
 const COMMIT_INTERVAL: Duration = Duration::from_millis(200);
 const JOIN_PAUSE: Duration = Duration::from_millis(200);
 
@@ -78,7 +78,6 @@ pub(super) struct HandledFile {
 }
 
 impl HandledFile {
-    /// Creates it, empty.
     pub(super) fn create(path: &Path) -> io::Result<HandledFile> {
         File::create(path)?;
         Ok(HandledFile { reader: BufReader::new(File::open(path)?), line: String::new() })

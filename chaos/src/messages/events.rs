@@ -44,7 +44,7 @@ pub(crate) enum Event {
     Unknown { id: String, why: String },
     /// A consumer has processed a message, and has not told its broker yet.
     Handled { group: String, id: String, place: Place },
-    /// A broker has said where a group goes on. Whatever was handled before that answer stands before this event.
+    /// A broker has reported a group's progress. Messages that were handled before that answer precede this event.
     Progress { group: String, place: Place },
     /// A broker has acknowledged a group's progress.
     Committed { group: String, place: Place },

@@ -18,7 +18,7 @@ use crate::random::Random;
 
 /// How long the name cluster may take to say whether a broker is a master.
 const ROLE_TIMEOUT: Duration = Duration::from_secs(1);
-/// From a cut to the kill after it. That is too short for a master to give its slaves up.
+/// The time from a cut to the kill that follows. It is too short for a master to give up on its slaves.
 const CUT_BEFORE_KILL: Duration = Duration::from_millis(700);
 
 /// What is done to a process.
@@ -49,7 +49,7 @@ const OF_MEMBERS: [Action; 8] =
 #[derive(Debug, Clone, Display)]
 #[display("{:>6.1} s  {process}: {what}, for {:.1} s", began.as_secs_f64(), hold.as_secs_f64())]
 pub struct Struck {
-    /// When it began, since the clients did.
+    /// When it began, measured from the start of the clients.
     pub(crate) began: Duration,
     /// How long it was planned to last.
     pub(crate) hold: Duration,
@@ -69,7 +69,7 @@ pub(super) struct Injector<'a> {
     pub(super) end: CancellationToken,
 }
 
-/// What can be done to a process, and the ranges of the milliseconds before a fault and of its length.
+/// What can be done to a process, the range of the pause before a fault, and the range of its duration, in milliseconds.
 type Choices = (&'static [Action], (u64, u64), (u64, u64));
 
 impl Injector<'_> {
@@ -93,8 +93,8 @@ impl Injector<'_> {
         }
     }
 
-    /// Strikes one process again and again until it is stopped, and leaves it well. Its first action, a kill, comes
-    /// first, so that a short run has it too. Then the actions come in shuffled rounds.
+    /// Injects faults into one process until `end` is cancelled, and leaves the process healthy. The first action is a
+    /// kill, so that a short run has one too. Then the actions come in shuffled rounds.
     pub(super) async fn strike(&self, target: &Target, mut random: Random) -> Result<(), Error> {
         let (actions, gap, hold) = self.choices(target);
         let mut round = vec![actions[0]];
@@ -147,7 +147,7 @@ impl Injector<'_> {
         }
     }
 
-    /// What a process is now. A member of a group is just a broker while the name cluster does not answer.
+    /// The current role of a process. A member of a group is just a "broker" while the name cluster does not answer.
     async fn role(&self, target: &Target) -> &'static str {
         let address = match &target.program {
             Program::Replica(_) => return "name replica",

@@ -1,4 +1,4 @@
-//! Runs that judge messages: producers and consumers work on embedded brokers, while every process is struck on a
+//! Runs that judge messages: producers and consumers work on embedded brokers, while every process suffers faults on a
 //! schedule of its own. The checkers are in `checks::messages`.
 //!
 //! | module | holds |
@@ -64,7 +64,7 @@ pub struct MessageRun {
     logs: Logs,
     /// Elections of masters, without the first one of each group.
     elections: u64,
-    /// What was found while it ran.
+    /// The violations that were found during the run.
     violations: Vec<String>,
 }
 
@@ -98,10 +98,10 @@ const QUEUES: u32 = 4;
 const SENDERS: usize = 4;
 /// How long anything may take while there is no fault. It is generous, because the machine may be busy.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// Between two looks at something that is awaited.
+/// How often an awaited condition is checked.
 const LOOK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Plays the run up to the moment when all logs are at rest. They are not read yet.
+/// Performs the run up to the moment when no log changes any more. The logs are not read yet.
 async fn play(
     processes: &Processes,
     told: fn(&Struck),
@@ -201,7 +201,7 @@ async fn start(processes: &Processes, names: &Client) -> Result<signpost_mq::Cli
     Ok(client)
 }
 
-/// Strikes all processes until the time is up or the history is full, and leaves them well.
+/// Injects faults into all processes until the time is up or the history is full, and leaves them healthy.
 async fn inject(injector: &Injector<'_>) -> Result<(), Error> {
     let Injector { processes, history, end, .. } = injector;
     let RunRequest { scenario, seed, .. } = &processes.request;
@@ -227,8 +227,8 @@ fn all_acknowledge(processes: &Processes, entries: &[Entry]) -> Result<(), Strin
     idle.map_or(Ok(()), |(_, broker)| Err(format!("{broker} acknowledges no send")))
 }
 
-/// Whether all members of all groups are alive, in sync, and as `also` wants them. Returns the number of elections after
-/// the first ones.
+/// Succeeds if all members of all groups are alive, in sync, and satisfy `also`. Returns the number of elections, without
+/// the first one of each group.
 async fn in_sync(
     processes: &Processes,
     names: &Client,

@@ -46,7 +46,7 @@ impl Target {
     }
 }
 
-/// All processes. They end with this.
+/// All processes of the run. They end when this is dropped.
 #[derive(Debug)]
 pub(super) struct Processes {
     pub(super) kind: MessageRunKind,
@@ -104,7 +104,7 @@ impl Processes {
         self.targets.iter().filter(|one| matches!(one.program, Program::Consumer(_)))
     }
 
-    /// Proxies stand only between the replicas.
+    /// Only namespaces can cut off brokers, because proxies are only between the replicas.
     pub(super) fn can_cut_brokers(&self) -> bool {
         matches!(self.cluster.network, Network::Namespaces(_))
     }
@@ -118,7 +118,7 @@ impl Processes {
                 let mut own = on_any_disk();
                 own.insert("name".to_owned(), in_routes.clone());
                 if self.kind == MessageRunKind::BrokerFailover {
-                    // A silent master is given up after its lease, and a silent slave as soon.
+                    // A silent master is given up after its lease, and a silent slave after the same time.
                     own.extend(options([("replicate", "sync"), ("slave-lag-max", "2s")]));
                     own.insert("ha-listen".to_owned(), plan.http.to_string());
                 }

@@ -5,7 +5,7 @@
 //! | --- | --- |
 //! | [`shapes`] | which links a fault concerns (pure) |
 //! | [`namespaces`] | each replica in a network namespace of its own; packets dropped by nftables |
-//! | `proxy` | without privileges: a proxy before each replica's peers' port |
+//! | `proxy` | without privileges: a proxy in front of each replica's peer port |
 
 pub mod namespaces;
 mod proxy;
@@ -37,9 +37,9 @@ pub(crate) enum Trouble {
     Cut,
     /// [`LOSS_PERCENT`] of packets are lost. Proxies, which see no packets, hold data up now and then.
     Lossy,
-    /// Everything takes 40 ms: 80 ms there and back.
+    /// Data is delayed by 40 ms each way.
     Far,
-    /// Data crawls. Proxies delay it; namespaces narrow the link, and delay it where the kernel can.
+    /// Data moves slowly. Proxies delay it. Namespaces delay it where the kernel can, and limit the bandwidth otherwise.
     Slow,
 }
 
@@ -115,7 +115,7 @@ impl Network {
         Ok(())
     }
 
-    /// Refuses the peers of a replica that has ended, as its own port does.
+    /// Refuses connections from the peers of a replica that has ended, as its own port does.
     pub(crate) async fn close(&self, id: NodeId) {
         if let Network::Proxies(proxies) = self {
             proxies.close(id).await;
@@ -146,7 +146,7 @@ impl Network {
         }
     }
 
-    /// From now on these links have this trouble, and all others are well.
+    /// From now on these links have this trouble, and all others work normally.
     pub(crate) async fn set(&self, links: &[Link], trouble: Trouble) -> Result<(), Error> {
         let troubles = links.iter().map(|link| (*link, trouble)).collect();
         match self {

@@ -21,9 +21,9 @@ use super::{LOSS_PERCENT, Trouble, Troubles};
 
 /// The network of all addresses; nothing outside the namespaces sees it.
 pub(super) const RANGE: &str = "10.66.0.0/24";
-/// This process, on the bridge.
+/// The address of this process on the bridge.
 pub(super) const HUB: Ipv4Addr = Ipv4Addr::new(10, 66, 0, 254);
-/// A load balancer of this process, on the same bridge.
+/// The address of this process's load balancer, on the same bridge.
 pub(super) const BALANCER: Ipv4Addr = Ipv4Addr::new(10, 66, 0, 253);
 /// The ports of every replica in its namespace: HTTP, RocketMQ's protocol, peers.
 const REPLICA_PORTS: [u16; 3] = [8876, 9876, 7876];
@@ -33,22 +33,22 @@ const FIRST_PORT: u16 = 20_000;
 const NODE_MAX: NodeId = 200;
 /// The size of a replica's disk, where disks are to be filled up.
 const SMALL_DISK_MEBIBYTES: u64 = 96;
-/// A link so narrow that heartbeats wait behind log entries.
+/// Settings of `tc` for a link with so little bandwidth that heartbeats wait behind log entries.
 const NARROW: &[&str] = &["tbf", "rate", "400kbit", "burst", "1600", "latency", "400ms"];
-/// Where the kernel has it: delay, as on a line across a continent, and jitter.
+/// Settings of `tc` for delay and jitter, as on a line across a continent. Not every kernel has `netem`.
 const DELAYED: &[&str] = &["netem", "delay", "60ms", "20ms"];
 
-/// The ways into namespaces of one's own, the one without need of user namespaces first.
+/// The options of `unshare` that enter new namespaces. The set that needs no user namespace comes first.
 const WAYS: [&[&str]; 2] =
     [&["--net", "--mount"], &["--user", "--map-root-user", "--net", "--mount"]];
 
-/// What has to work inside.
+/// A script with everything that must work inside the new namespaces.
 const PROBE: &str = "ip link set lo up && ip link add hub type bridge && mount -t tmpfs none /run \
     && mkdir /run/netns && ip netns add probe && ip link add h1 type veth peer name eth0 netns probe \
     && ip netns exec probe nft add table inet chaos";
 
-/// The words before a command that start it inside fresh namespaces; None when this machine does not
-/// allow them, or has no `unshare`, `ip` and `nft`.
+/// The command prefix that starts a program inside fresh namespaces. `None` when this machine does not allow them, or lacks
+/// `unshare`, `ip` or `nft`.
 pub async fn enter() -> Option<Vec<String>> {
     for way in WAYS {
         if run("unshare", [way, &["sh", "-c", PROBE]].concat()).await.is_ok() {
@@ -98,7 +98,7 @@ impl Namespaces {
         Ok(Namespaces { ports: AtomicU16::new(FIRST_PORT), state: Mutex::default() })
     }
 
-    /// A port of this process that was not given out before; nobody else is here.
+    /// A port of this process that was not given out before. No other program uses this namespace.
     pub(super) fn next_port(&self) -> u16 {
         self.ports.fetch_add(1, Ordering::Relaxed)
     }
@@ -125,7 +125,7 @@ impl Namespaces {
         Ok(ReplicaPlan { launcher, ..ReplicaPlan::new(http, remoting, peer) })
     }
 
-    /// From now on these links are in trouble, and no other.
+    /// From now on these links have these troubles, and all others work normally.
     pub(super) async fn set(&self, troubles: Troubles) -> Result<(), Error> {
         let mut state = self.state.lock().await;
         let wanted = state.nodes.iter().map(|node| (*node, rules(&troubles, *node)));
@@ -190,8 +190,8 @@ pub(crate) async fn small_disk(at: &Path) -> Result<(), Error> {
     run("mount", ["-t", "tmpfs", "-o", &size, "none", &at.to_string_lossy()]).await
 }
 
-/// Takes such a file system away again, so that its directory can be removed. It is gone at the latest
-/// with the mount namespace.
+/// Unmounts the file system of [`small_disk`], so that its directory can be removed. It is gone at the latest with the
+/// mount namespace.
 pub(crate) async fn remove_disk(at: &Path) {
     if let Err(error) = run("umount", ["-l", &at.to_string_lossy()]).await {
         tracing::warn!(%error, "a small file system stays where it is");

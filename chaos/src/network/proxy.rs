@@ -1,8 +1,8 @@
-//! A proxy before each replica's peers' port: who dials is read from the handshake, so that each
-//! direction between two replicas can be cut, delayed or disturbed by itself.
+//! A proxy in front of each replica's peer port. It reads from the handshake which replica dials, so that each direction
+//! between two replicas can be cut, delayed or disturbed separately.
 //!
-//! A cut holds data up, as the loss of packets does: TCP sends it again until it arrives, so what
-//! was held up passes when the link works again.
+//! A cut holds data back until the link works again. Real packet loss has the same effect, because TCP sends the data
+//! again until it arrives.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -24,19 +24,19 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{LOSS_PERCENT, Link, Trouble, Troubles};
 
-/// The largest first frame that is looked into; the replicas' own limit.
+/// The largest first frame that the proxy reads. The replicas have the same limit.
 const HELLO_BYTES_MAX: usize = 64 * 1024;
-/// A frame's length and its number stand before the message.
+/// A frame's length and its number precede the message.
 const LENGTH_BYTES: usize = 4;
 const NUMBER_BYTES: usize = 8;
-/// What is read at once, and how many such pieces wait for their time.
+/// The size of the pieces in which data is read, and how many pieces may wait in one direction.
 const PIECE_BYTES: usize = 16 * 1024;
 const PIECES_MAX: usize = 64;
-/// How long a slow link keeps each piece.
+/// How long a slow link delays each piece.
 const SLOW: Duration = Duration::from_millis(60);
 /// How long a piece takes to a replica that is far away.
 const FAR: Duration = Duration::from_millis(40);
-/// How long a lossy link keeps a piece whose packets it has "lost": the sender's next try.
+/// How long a lossy link delays a piece whose packets it has "lost". This stands for the sender's retransmission.
 const LOST: Duration = Duration::from_millis(200);
 
 /// The state of all links. Clones share it.
@@ -52,13 +52,13 @@ pub(crate) struct Proxies {
     pub(super) links: Links,
     /// The ports of all processes.
     pub(super) ports: Mutex<Ports>,
-    /// Only for replicas that run: the port of any other refuses, so its proxy must.
+    /// Only running replicas have a listener: the port of any other refuses connections, so its proxy must too.
     listening: Mutex<BTreeMap<NodeId, JoinSet<()>>>,
     wires: Arc<Mutex<JoinSet<io::Result<()>>>>,
 }
 
 impl Proxies {
-    /// Proxies before replicas that are so far from each other, there and back.
+    /// Proxies that simulate this round-trip time between replicas.
     pub(super) fn new(round_trip: Duration) -> Proxies {
         Proxies { links: Links { usual: round_trip / 2, ..Links::default() }, ..Proxies::default() }
     }
@@ -66,11 +66,11 @@ impl Proxies {
     /// Refuses connections to a replica that has ended. Its open connections end by themselves.
     pub(super) async fn close(&self, node: NodeId) {
         let mut listening = self.listening.lock().remove(&node).unwrap_or_default();
-        // Until then the port is taken.
+        // The port stays in use until the listener's task has ended.
         listening.shutdown().await;
     }
 
-    /// The replica starts: connections are passed on to it.
+    /// Passes connections on to a replica that starts.
     pub(super) async fn open(&self, node: NodeId, plan: &ReplicaPlan) -> io::Result<()> {
         self.close(node).await;
         let Some(behind) = plan.peer_listen else { return Ok(()) };
@@ -79,7 +79,7 @@ impl Proxies {
         self.listening.lock().entry(node).or_default().spawn(async move {
             while let Ok((from, _)) = listener.accept().await {
                 let mut wires = wires.lock();
-                // Whatever ends it, both ends learn of it when the wire is dropped.
+                // The result is ignored: however the task ends, it drops both streams, which tells both ends.
                 wires.spawn(pass(node, from, behind, links.clone()));
                 while wires.try_join_next().is_some() {}
             }
@@ -94,7 +94,7 @@ async fn pass(node: NodeId, mut from: TcpStream, to: SocketAddr, links: Links) -
     // Dialling takes packets both ways.
     wait_while_cut(&links, (who, node)).await;
     wait_while_cut(&links, (node, who)).await;
-    // A connection takes one way there and back before anything passes over it.
+    // Opening a connection takes one round trip before any data passes.
     let far = links.troubles.borrow().get(&(who, node)) == Some(&Trouble::Far);
     sleep(if far { FAR } else { links.usual } * 2).await;
     let mut to = TcpStream::connect(to).await?;

@@ -10,7 +10,7 @@ pub fn between(these: &[NodeId], those: &[NodeId]) -> Vec<Link> {
     pairs.filter(|(a, b)| a != b).flat_map(|(a, b)| [(a, b), (b, a)]).collect()
 }
 
-/// One replica and all others.
+/// Both directions between one replica and all others.
 pub fn isolated(one: NodeId, all: &[NodeId]) -> Vec<Link> {
     between(&[one], all)
 }
@@ -32,8 +32,8 @@ pub(crate) fn bridge(middle: NodeId, all: &[NodeId]) -> Vec<Link> {
     between(left, right)
 }
 
-/// Each replica reaches only its two neighbours in a ring: every one sees a majority of five, but no
-/// two the same one. With three or four a ring is nearly everything, and one link is cut.
+/// Each replica reaches only its two neighbours in a ring. With five, each sees a majority, but no two see the same one.
+/// With three or four, a ring would cut few links or none, so one link is cut instead.
 pub(crate) fn ring(all: &[NodeId]) -> Vec<Link> {
     let count = all.len();
     if count < 5 {

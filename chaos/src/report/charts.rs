@@ -18,7 +18,7 @@ const COLUMNS: usize = 25;
 /// A shorter run says nothing of memory.
 const MEMORY_MIN: Duration = Duration::from_secs(100);
 
-/// How often which time was needed.
+/// Draws a histogram of the failover times.
 pub(super) fn failovers(page: &mut String, failovers: &[Failover]) {
     if failovers.is_empty() {
         return;
@@ -48,7 +48,7 @@ pub(super) fn failovers(page: &mut String, failovers: &[Failover]) {
     *page += &svg(WIDTH, HEIGHT + 40.0, &bars);
 }
 
-/// Memory of each process, from its first look to its last.
+/// Draws the memory of each process, from its first sample to its last.
 pub(super) fn memory(page: &mut String, run: &Run, growth: Option<&Growth>) {
     if run.struck.1.saturating_sub(run.struck.0) < MEMORY_MIN || run.used.is_empty() {
         return;

@@ -1,10 +1,10 @@
-//! The report: one HTML page that needs nothing else. Its pictures are SVG of our own, for they are
-//! made of bars and dots only. Whatever comes from outside is escaped.
+//! The report: one self-contained HTML page. Its charts are SVG written by this code, because they consist only of simple
+//! shapes. Whatever comes from outside is escaped.
 //!
 //! | module | holds |
 //! | --- | --- |
 //! | [`style`] | colours, for light and for dark screens |
-//! | [`timeline`] | who led, what was done to them, when nothing went through, how long calls took |
+//! | [`timeline`] | who led, which faults happened, when nothing went through, how long calls took |
 //! | [`charts`] | how long failovers took; memory over time |
 //! | this file | the pages, and their tables: claims, counts, faults, runs |
 
@@ -151,7 +151,7 @@ fn claims(page: &mut String, claims: &[Claim]) {
     *page += "</table>";
 }
 
-/// How often what happened.
+/// Adds the counters of events and of faults, and the kinds of faults that were left out.
 fn counts(page: &mut String, coverage: &Counters, left_out: &[(FaultKind, String)]) {
     let (mut all, mut kinds) = (String::new(), String::new());
     for (what, count) in &coverage.0 {
@@ -192,7 +192,7 @@ fn runs(page: &mut String, runs: &[FinishedRun]) {
         class=n>calls<th class=n>unknown<th class=n>median failover<th class=n>longest";
     for run in runs {
         let verdict = run.judgement.verdict;
-        // Beside the summary, in a directory of its own.
+        // The run's page is in a directory beside the summary, so the link is relative.
         let link = run.report.iter().tail(2).map(|part| part.display()).join("/");
         let (link, name) = (escaped(&link), escaped(&run.name));
         let figures = figures(&run.judgement).join("<td class=n>");

@@ -1,5 +1,5 @@
-//! The picture of a run: above, who led; below, what was done to them; then when nothing went through,
-//! and how long each call took. All on one axis of time.
+//! The picture of a run. From the top: who led, which faults happened, when nothing went through, and how long each call
+//! took. All share one time axis.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ const WIDTH: f64 = 1000.0;
 const LEFT: f64 = 110.0;
 const ROW: f64 = 22.0;
 const SPACE: f64 = 14.0;
-/// Height of the latencies; the highest that is shown, and the lowest.
+/// The height of the latency chart, and the highest and the lowest latency that it shows.
 const LATENCY: f64 = 170.0;
 const LATENCY_MAX_MS: f64 = 3_000.0;
 const LATENCY_MIN_MS: f64 = 0.3;
@@ -43,7 +43,7 @@ impl Picture {
         self.svg += &format!("<text class=name x=0 y={y:.0}>{}</text>", escaped(name));
     }
 
-    /// A bar in the present row, with more for who points at it.
+    /// Draws a bar in the current row, with `title` as its tooltip.
     fn bar(&mut self, from: Duration, to: Duration, color: &str, title: &str) {
         let (x, end) = (self.x(from), self.x(to));
         let (y, width, height) = (self.y, (end - x).max(1.5), ROW - 4.0);
@@ -54,7 +54,7 @@ impl Picture {
         );
     }
 
-    /// A bar's label: on it, else behind it, if there is room until `free`.
+    /// Draws a bar's label on the bar if it fits, else after the bar if there is room until `free`.
     fn label(&mut self, from: Duration, to: Duration, free: Duration, label: &str) {
         let room = label.chars().count() as f64 * LETTER + 6.0;
         let (x, end) = (self.x(from), self.x(to));
@@ -69,7 +69,7 @@ impl Picture {
         self.svg += &format!("<text class={class} x={x:.1} y={y:.1}>{label}</text>");
     }
 
-    /// A line through everything, with a word at its foot.
+    /// Draws a vertical line through all rows, with a word at its lower end.
     fn mark(&mut self, at: Duration, word: &str) {
         let (x, y) = (self.x(at), self.y);
         self.svg += &format!(
@@ -169,7 +169,7 @@ fn faults(picture: &mut Picture, run: &Run) {
     }
 }
 
-/// Faults of the replicas once more, faint, behind what follows from them.
+/// Draws the faults of the replicas again as faint bands, behind the rows that show their effects.
 fn bands(picture: &mut Picture, run: &Run, from: f64) {
     let mut bands = String::new();
     for record in run.faults.iter().filter(|record| record.kind.lane() == Lane::Cluster) {

@@ -27,7 +27,7 @@ use crate::scenario::Scenario;
 /// How long the brokers of the fleet together may take to register, and to unregister.
 const REGISTER_TIMEOUT: Duration = Duration::from_secs(120);
 const STOP_TIMEOUT: Duration = Duration::from_secs(15);
-/// Between two starts, so that they do not heartbeat in step.
+/// The pause between the starts of two brokers, so that their heartbeats are not synchronized.
 const SPREAD: Duration = Duration::from_millis(3);
 
 /// How long the brokers of a storm try to register, and then to unregister.
@@ -35,7 +35,7 @@ const STORM_TIMEOUT: Duration = Duration::from_secs(12);
 /// Longer than any storm: these brokers send no heartbeats, and unregister.
 const STORM_LEASE_TTL: Duration = Duration::from_secs(120);
 
-/// How long a large registration may take, and then the end of its broker.
+/// How long a large registration may take, and how long its unregistration may.
 const LARGE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The length of each topic's name, and how many bytes it takes in a registration.
 const TOPIC_CHARS: usize = 100;
@@ -99,8 +99,8 @@ impl Fleet {
     }
 }
 
-/// Registers `count` brokers at once, and unregisters them when all are done, or have given up. The
-/// `number` of the storm distinguishes its brokers from those of others. Returns what came of it, in words.
+/// Registers `count` brokers at once, and unregisters them when all are done, or have given up. The `number` of the storm
+/// distinguishes its brokers from those of others. Returns the result, in words.
 pub(crate) async fn register_at_once(clients: &ClientSettings, number: u64, count: u64) -> String {
     let clients = ClientSettings { lease_ttl: STORM_LEASE_TTL, ..clients.clone() };
     let topics = [0, 1].map(|topic| format!("{}-storm-{topic}", clients.names.prefix));
@@ -151,8 +151,8 @@ async fn keep_reading(mut client: ClientSession, stop: CancellationToken) {
     }
 }
 
-/// Registers one broker, which serves at this address, with some `bytes` of topics at one of the replicas, and
-/// takes it away again. The `number` distinguishes it from others. Returns what came of it, in words.
+/// Registers one broker, which serves at this address, with about `bytes` of topics at one of the replicas, and unregisters
+/// it again. The `number` distinguishes it from others. Returns the result, in words.
 pub(crate) async fn register_large(
     clients: &ClientSettings,
     number: u64,
@@ -163,7 +163,7 @@ pub(crate) async fn register_large(
     let at = usize::try_from(number).unwrap_or(0) % replicas.len().max(1);
     let (_, replica) = replicas.get(at).ok_or_else(|| Error::new("there are no replicas"))?;
     let key = clients.names.broker(format!("large-{number}"));
-    // Whoever wants to know whether it is there finds it.
+    // A replica that dials the broker to see whether it is alive must find an open port.
     let _listener = TcpListener::bind(serves_at).await?;
     let names = (0..(bytes / TOPIC_BYTES).max(1)).map(|topic| format!("{}-{topic}-", key.name));
     let topics: Vec<String> = names.map(|name| format!("{name:x<TOPIC_CHARS$}")).collect();

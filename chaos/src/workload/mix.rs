@@ -53,7 +53,7 @@ impl ClientSession {
             .then_some(Call::Write(RouteCommand::Register(register)))
     }
 
-    /// The next call. While the client's broker is silent, it is none that would renew the lease.
+    /// The next call. While the client's broker is silent, no call is chosen that would renew its lease.
     pub fn choose(&mut self, mix: &Mix, names: &SharedNames, is_silent: bool) -> Call {
         use CallKind::{Heartbeat, Patch, Register, SetWritePermission, Unregister};
         let kind = self.random.weighted(mix.calls);

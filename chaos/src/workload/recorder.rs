@@ -10,8 +10,8 @@ use tokio::time::Instant;
 use crate::faults::record::FaultRecord;
 use crate::history::{BrokerLifetime, Call, Operation, Outcome};
 
-/// How many more operations are kept: those that are under way when a run ends because its history is full.
-/// Without them it would seem that nobody had asked for some writes in the log.
+/// How many operations are kept beyond the limit, for the calls in flight when a full history ends a run. Without them it
+/// would seem that nobody had asked for some writes in the log.
 const UNDER_WAY: usize = 50_000;
 
 /// Records what the clients of a run did and were answered. Clones share one history.

@@ -1,5 +1,5 @@
-//! One connection of a stock broker, as plain as can be: it closes at the moment when it is dropped, as
-//! that of a process which is killed.
+//! One connection of a stock broker, kept as simple as possible: it closes at the moment when it is dropped, like the
+//! connection of a killed process.
 
 use std::io;
 use std::time::Duration;
@@ -19,7 +19,7 @@ const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
 /// The largest registration that a replica takes, and its header.
 const FRAME_BYTES_MAX: usize = 65 << 20;
 
-/// A connection to a replica, or to a load balancer before it. A request opens it, and a failure closes it.
+/// A connection to a replica, or to a load balancer in front of it. A request opens it, and a failure closes it.
 pub struct RemotingConnection {
     clients: ClientSettings,
     address: String,

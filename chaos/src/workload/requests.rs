@@ -112,7 +112,7 @@ fn queues(queues: &QueueConfig) -> Value {
     })
 }
 
-/// What became of a call, by its reply.
+/// The outcome of a call, according to its reply.
 pub fn outcome(call: &Call, reply: Reply) -> Outcome {
     let reply = match reply {
         Reply::Answered(reply) => reply,

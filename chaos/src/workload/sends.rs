@@ -10,7 +10,7 @@ use super::recorder::Recorder;
 use crate::history::{self, Answer, Call, Outcome};
 use crate::messages::events::Place;
 
-/// Clients of the name service have numbers below.
+/// The client number of the first producer. Workers and auditors have lower numbers.
 const FIRST_PRODUCER: u64 = 1_000_000;
 
 /// Sends one message after the other until it is stopped. The `number` distinguishes its messages from those of others.

@@ -1,5 +1,5 @@
-//! What every client of the name service does, in real clusters and in simulated ones: it owns a broker, makes
-//! calls, records what came of them, and remembers what its next calls need.
+//! What every client of the name service does, in real clusters and in simulated ones: it owns a broker, makes calls,
+//! records their outcomes, and remembers what its next calls need.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -62,7 +62,7 @@ impl ClientSession {
         }
     }
 
-    /// Clients that may not do what they try, because they show the wrong credentials.
+    /// Clients that may not do what they try, because they present the wrong credentials.
     pub fn intruders(seed: u64, settings: &ClientSettings) -> impl Iterator<Item = ClientSession> {
         (FIRST_INTRUDER..).zip(ClientProof::OF_INTRUDERS).map(move |(id, proof)| {
             ClientSession::new(id, seed, &ClientSettings { proof, ..settings.clone() })
@@ -107,7 +107,7 @@ impl ClientSession {
         Call::Heartbeat(Heartbeat { key, incarnation, epoch })
     }
 
-    /// A write or deletion of one of these keys; half of them only if the key has not changed.
+    /// A write or deletion of one of these keys. If the key's version is known, half of them are conditional on it.
     pub(super) fn write_key(&mut self, keys: &[String]) -> RouteCommand {
         let key = self.random.pick(keys).clone();
         let known = self.modified.get(&key).copied();
@@ -133,7 +133,7 @@ impl ClientSession {
         QueueConfig { read_queues, write_queues, perm: 6, sys_flag: 0, order: false }
     }
 
-    /// Makes a call at a replica and records what came of it. Returns the answer, if the call was done.
+    /// Makes a call at a replica and records its outcome. Returns the answer, if the call was done.
     pub async fn call(&mut self, at: &Replica, call: Call, patience: Duration) -> Option<Answer> {
         let request = Request { token: self.settings.proof.token(&call), ..requests::of(&call)? };
         let ((node, address), began) = (at, self.settings.recorder.now());
@@ -143,7 +143,7 @@ impl ClientSession {
         if let Outcome::Answered(answer) = outcome { Some(answer) } else { None }
     }
 
-    /// The same at any replica.
+    /// Makes a call at a random replica and records its outcome.
     pub(super) async fn call_any(&mut self, call: Call, patience: Duration) -> Option<Answer> {
         let replicas = (self.settings.http)();
         let replica = replicas.get(self.random.below(replicas.len()))?;
@@ -180,7 +180,7 @@ impl ClientSession {
         let reads: Vec<Call> = all.map(|what| Call::Read(Read::linearizable(what))).collect();
         for replica in (self.settings.http)() {
             for read in &reads {
-                // A connection that a partition has stalled must be found out first.
+                // The first attempt may go to a connection that a partition has stalled.
                 while self.call(&replica, read.clone(), PATIENCE).await.is_none() {
                     if self.settings.recorder.now() >= deadline {
                         return false;

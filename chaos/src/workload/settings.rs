@@ -22,15 +22,15 @@ pub type Replicas = Arc<dyn Fn() -> Vec<Replica> + Send + Sync>;
 pub struct ClientSettings {
     /// Where the replicas serve HTTP.
     pub http: Replicas,
-    /// Where they accept stock programs.
+    /// Where the replicas serve RocketMQ's protocol to stock programs.
     pub remoting: Replicas,
-    /// How they are reached.
+    /// How the replicas are reached.
     pub dialer: ReplicaDialer,
     /// The history of the run, and its clock.
     pub recorder: Recorder,
-    /// What the clients call things.
+    /// The names of the clients' brokers, topics and keys.
     pub names: Names,
-    /// What they show with their calls.
+    /// The proof of identity that the clients present with their calls.
     pub proof: ClientProof,
     /// The lease of each client's broker.
     pub lease_ttl: Duration,
@@ -39,7 +39,7 @@ pub struct ClientSettings {
 }
 
 impl ClientSettings {
-    /// Those of a run that begins now, without credentials and stock brokers. All names begin with `prefix`.
+    /// The settings of a run that begins now, without credentials and stock brokers. All names begin with `prefix`.
     pub(crate) fn new(scenario: &Scenario, http: Replicas, prefix: &str) -> ClientSettings {
         ClientSettings {
             http,
@@ -62,18 +62,18 @@ impl ClientSettings {
 /// Topics and keys of one period: few, so that the clients conflict.
 const TOPICS: usize = 5;
 const KEYS: usize = 3;
-/// How long the clients use the same ones. The search for a linearization judges each topic and key by itself, and
-/// takes short histories only.
+/// How long the clients use the same topics and keys. The search for a linearization judges each key separately, and can
+/// handle only short histories.
 const PERIOD: Duration = Duration::from_secs(3);
 
-/// What the names of a run begin with that has a cluster of its own.
+/// The prefix of all names in a run that starts its own cluster.
 pub(crate) const OWN_PREFIX: &str = "chaos";
 
 /// The names that a run uses. They begin with a prefix of its own, so that a run against a cluster in use touches
 /// nothing of anybody else's.
 #[derive(Debug, Clone)]
 pub struct Names {
-    /// What those of brokers and topics begin with.
+    /// The prefix of the names of brokers and topics.
     pub prefix: String,
     /// The RocketMQ cluster of all brokers that exist in the name service alone.
     pub cluster: String,
@@ -100,7 +100,7 @@ impl Names {
         SharedNames { topics: topics.collect(), keys: keys.collect() }
     }
 
-    /// Where the producers send.
+    /// The topic that the producers send to.
     pub(crate) fn sent_topic(&self) -> String {
         format!("{}-messages", self.prefix)
     }

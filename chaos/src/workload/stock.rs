@@ -1,7 +1,7 @@
-//! Stock brokers, as the name cluster sees them: a port that accepts connections, and a connection to each
-//! replica on which they register (103) again and again. One that has lost its connection comes back with its
-//! next registration, as RocketMQ's do. Their processes are tasks of this one, so that hundreds cost little;
-//! when one ends, all its sockets close at once.
+//! Stock brokers, as the name cluster sees them: a port that accepts connections, and a connection to each replica on which
+//! they send `REGISTER_BROKER` again and again. A broker that has lost its connection reconnects with its next
+//! registration, as RocketMQ's do. Their "processes" are tasks of this process, so that hundreds cost little. When one
+//! ends, all its sockets close at once.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::net::SocketAddr;
@@ -28,20 +28,20 @@ use super::settings::ClientSettings;
 use crate::access::proofs::ClientProof;
 use crate::history::{Answer, BrokerLifetime, Call, FIRST_INTRUDER, Failure, Outcome, Renewal};
 
-/// How long a lease of theirs lasts: longer than any grace for closed connections, so that only the rule for
-/// these can take a broker away soon.
+/// The ttl of a stock broker's lease. It is longer than any grace period for closed connections, so that only the rule for
+/// closed connections can remove a broker quickly.
 const LEASE_TTL: Duration = Duration::from_secs(6);
-/// Between two registrations: longer than such a grace, too, as the 30 s of RocketMQ's.
+/// The time between two registrations. Like RocketMQ's 30 s, it is longer than that grace period.
 const INTERVAL: Duration = Duration::from_millis(1_500);
-/// How long a connection, and how long an answer may take.
+/// How long connecting may take, and how long an answer may take.
 const PATIENCE: Duration = Duration::from_secs(2);
-/// Clients of other kinds have other numbers.
+/// The client number of the first stock broker. Each kind of client has its own range of numbers.
 const FIRST_BROKER: u64 = 3_000_000;
 const FIRST_WATCHER: u64 = 4_000_000;
 const INTRUDER: u64 = FIRST_INTRUDER + 1_000;
 /// The intruder's pause after a registration at each replica.
 const INTRUDER_PAUSE: Duration = Duration::from_secs(1);
-/// Between two looks at the list of brokers.
+/// How often the list of brokers is read while waiting for a broker to be gone.
 const LOOK_INTERVAL: Duration = Duration::from_millis(25);
 
 /// A stock broker, in a chaos run or in a simulation.
@@ -79,7 +79,7 @@ impl StockBroker {
         }
     }
 
-    /// Registers at a replica, and waits for the time of the next registration.
+    /// Registers at a replica, and then waits until the next registration is due.
     async fn register(&self, replica: NodeId, connection: &mut RemotingConnection) {
         let (next, began) = (Instant::now() + INTERVAL, self.clients.recorder.now());
         let request = registration(&self.key, self.address, &self.topics);
@@ -195,8 +195,8 @@ async fn accept(listener: TcpListener) {
     }
 }
 
-/// The request of a registration with these topics: two at least, for a first one with a single topic is taken
-/// for a change and refused.
+/// The request of a registration with these topics. Give at least two: a first registration with a single topic is taken
+/// for a change, and refused.
 pub(super) fn registration(
     key: &BrokerKey,
     address: SocketAddr,

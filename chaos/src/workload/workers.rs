@@ -26,7 +26,7 @@ const SILENCE: Duration = Duration::from_secs(4);
 /// The longest pause of an intruder between two calls. Most of these calls take no effect, so a few are enough.
 const INTRUDER_PAUSE_MS: u64 = 1_000;
 
-/// Heartbeats are not in it, because they are sent by the clock.
+/// The calls of a chaos run's clients. Heartbeats are not among them, because they are sent at fixed intervals.
 const MIX: Mix = Mix {
     calls: &[
         (46, CallKind::LinearizableRead),
@@ -48,7 +48,7 @@ const MIX: Mix = Mix {
     waiting_percent: 3,
 };
 
-/// Clients at work, and whoever works beside them.
+/// The tasks of the clients, and of other load such as producers.
 #[derive(Default)]
 pub(crate) struct Workers {
     stop: CancellationToken,

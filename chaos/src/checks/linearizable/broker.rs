@@ -1,8 +1,8 @@
 //! A broker's identity as an object: alive or not, and its highest claim.
 //!
-//! Its lease may end at any time, as far as a client knows; so it may be missing whenever it likes,
-//! but once missing it comes back only with a registration above all that it ever claimed. A live one
-//! shows exactly its latest claim. (When a lease may end is `leases`' to judge.)
+//! As far as a client knows, the lease may end at any time, so the broker may go missing at any time. Once missing, it
+//! comes back only with a claim higher than all its earlier ones. A live broker shows exactly its latest claim. (The module
+//! `leases` judges when a lease may end.)
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -49,7 +49,7 @@ pub(super) fn step(now: &BrokerState, call: &BrokerCall) -> Option<BrokerState> 
     }
 }
 
-/// Writes and linearizable reads, broker by broker: of those whose writes all carry a claim.
+/// Groups writes and linearizable reads by broker. Brokers that have registered without a claim are left out.
 pub(super) fn by_key(operations: &[Operation]) -> BTreeMap<BrokerKey, Calls<'_, BrokerCall>> {
     let mut brokers: BTreeMap<BrokerKey, Calls<'_, BrokerCall>> = BTreeMap::new();
     for operation in operations.iter().filter(|one| !matches!(one.outcome, Outcome::Refused(_))) {
@@ -102,7 +102,7 @@ fn listed(body: &[u8]) -> BTreeMap<BrokerKey, BrokerCall> {
     list.brokers.into_iter().map(entry).collect()
 }
 
-/// The brokers whose addresses stand in a route, or in some.
+/// The brokers that have an address in this answer, which holds one route or several.
 fn routed(body: &Value) -> BTreeSet<BrokerKey> {
     let many = body["routes"].as_object().into_iter().flat_map(|routes| routes.values());
     let mut keys = BTreeSet::new();

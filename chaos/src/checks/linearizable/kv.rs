@@ -1,7 +1,7 @@
 //! A KV key as an object: what it holds, and calls that set, delete, or read it.
 //!
-//! Indices serve as a client may use them, as names of versions: `if_index` N means the value that
-//! some answer told together with N. They order nothing here.
+//! Indices are used only as names of versions, as a client may use them: `if_index` N means the value that some answer
+//! returned together with N. They order nothing here.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +18,7 @@ pub(super) type Key = (String, String);
 type Held = Option<String>;
 type Versions = BTreeMap<(Key, Index), Held>;
 
-/// A call to one key. A read requires the value that it was told, and leaves it.
+/// A call to one key. A read requires the value that it returned, and leaves it unchanged.
 pub(super) struct KvCall {
     /// What the key must have held, if that is known.
     from: Option<Held>,
@@ -48,7 +48,7 @@ pub(super) fn by_key(operations: &[Operation]) -> BTreeMap<Key, Calls<'_, KvCall
     keys
 }
 
-/// What a client knows a version to be: from acknowledged writes, and from any read.
+/// The value of each version, as far as clients know it from acknowledged writes and from reads of any kind.
 fn versions(operations: &[Operation]) -> Versions {
     let mut versions = BTreeMap::new();
     for operation in operations {

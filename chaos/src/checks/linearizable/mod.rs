@@ -1,15 +1,15 @@
-//! Claim 1, from outside: is there one order of all writes and linearizable reads, true to real
-//! time, that explains every answer? Knows nothing of logs, journals, or what an index means, so that
-//! it also guards against a journal that lies.
+//! Claim 1, from outside: is there one order of all writes and linearizable reads that respects real time and explains
+//! every answer? This checker knows nothing of logs, journals, or what an index means, so it also guards against a journal
+//! that is wrong.
 //!
 //! | file | holds |
 //! | --- | --- |
 //! | [`search`] | the search, over one object's calls |
 //! | `kv`, `broker` | the objects: KV keys; brokers' identities |
 //!
-//! An object at a time suffices (Herlihy and Wing, "Linearizability", 1990, theorem 1). What topics
-//! hold is not judged here: which queues a registration writes depends on what was compared at the
-//! leader; `answers` judges those.
+//! It is enough to check one object at a time (Herlihy and Wing, "Linearizability", 1990, theorem 1). The queues of topics
+//! are not judged here, because which of them a registration writes depends on what the leader compared it with. The module
+//! `answers` judges them.
 
 mod broker;
 mod kv;
@@ -31,7 +31,7 @@ fn timed<C>(call: C, operation: &Operation) -> Timed<(C, &Operation)> {
     Timed { began: operation.began, ended, call: (call, operation) }
 }
 
-/// Every KV key and every broker, each in at most this many steps. Also returns the searches that were cut short.
+/// Checks every KV key and every broker, each in at most `steps_max` steps. Also returns the searches that were cut short.
 pub(super) fn check(operations: &[Operation], steps_max: u64) -> (Judged, Vec<String>) {
     let (mut judged, mut cut_short) = (Judged::default(), Vec::new());
     let mut add = |name: String, found, calls: Vec<&Operation>| {

@@ -15,7 +15,7 @@ use crate::random::Random;
 #[derive(Debug, Clone)]
 pub(crate) struct Timed<C> {
     pub(crate) began: Duration,
-    /// When its answer came; None: nobody knows, so it may take effect at any time since, or never.
+    /// When its answer came. `None`: the outcome is unknown, so it may take effect at any later time, or never.
     pub(crate) ended: Option<Duration>,
     pub(crate) call: C,
 }
@@ -26,11 +26,11 @@ pub(crate) enum Found {
     Order,
     /// There is none. `stuck_at` is the place in the input of the first answer that the longest order cannot explain.
     NoOrder { stuck_at: usize },
-    /// This many steps were not enough.
+    /// The search has reached its limit of steps.
     CutShort,
 }
 
-/// The begin of a call, or its answer. At equal times begins sort first, so such calls overlap.
+/// The start of a call, or its answer. At equal times starts sort first, so such calls overlap.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Moment {
     at: Duration,
@@ -53,7 +53,7 @@ pub(crate) fn search<S: Clone + Default + Eq + Hash, C>(
     let mut state = S::default();
     let mut tried: HashSet<(u128, S)> = HashSet::new();
     let mut sum: u128 = 0;
-    // What was taken, to be taken back: the call, and the state before it.
+    // The stack for backtracking: each call that was taken, and the state before it.
     let mut taken: Vec<(usize, S)> = Vec::new();
     let mut answers_left = calls.iter().filter(|call| call.ended.is_some()).count();
     let mut furthest = (usize::MAX, 0);

@@ -8,12 +8,12 @@ use crate::history::{Call, FIRST_INTRUDER, Operation, Outcome, Renewal};
 
 const OPERATOR: Identity = Identity::Operator { replica: 1 };
 
-/// Whoever has shown the certificate of this credential.
+/// A caller who has presented the certificate of this credential.
 fn certified(name: &str) -> Identity {
     Identity::Credential { name: name.into(), proof: format!("cert:{name}").into() }
 }
 
-/// Whoever has shown a token that this credential does not have any more.
+/// A caller who has presented a token that this credential does not have any more.
 fn outdated(name: &str) -> Identity {
     Identity::Credential { name: name.into(), proof: "token:0".into() }
 }
@@ -31,8 +31,8 @@ fn set_mode(mode: AccessMode) -> RouteCommand {
     change(AccessChange::SetMode { mode: Some(mode), anonymous_reads: None })
 }
 
-/// Judges these writes and this history. Access control was enforced before. The credential of the former operator was
-/// not removed, so that the tables let him write, as if they had a fault.
+/// Judges these writes and this history. Access control was enforced before. The credential of the former operator was not
+/// removed, so that the tables accept its writes, as if they had a bug.
 fn found(written: Vec<RouteCommand>, history: &[Operation]) -> (usize, u64) {
     let mut commands = vec![RouteCommand::SetClusterVersion(2)];
     for name in ["operators", "former-operator"].map(str::to_owned) {
@@ -62,7 +62,7 @@ fn who_may_write_writes_and_the_others_are_refused() {
     let own = by(certified("operators"), put("k", "a"));
     let history = [wrote(put("k", "a"), 10, 5, 6), of_intruder(denied(put("k", "b")))];
     assert_eq!(found(vec![own.clone(), own], &history), (0, 1), "the second one has no effect");
-    // The tables refuse what the leader has let pass.
+    // The tables refuse a write that the leader has accepted.
     let raced = by(outdated("former-operator"), put("k", "b"));
     assert_eq!(found(vec![raced], &history[1..]), (0, 1));
 }

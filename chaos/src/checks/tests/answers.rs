@@ -4,7 +4,7 @@ use super::story::{put, put_if, read, register, saw, truth, wrote};
 use crate::checks::answers::check;
 use crate::history::{Operation, ReadTarget};
 
-/// How many violations this answer is, against a short log.
+/// How many violations the check finds in this answer, against a short log.
 fn wrong(operation: Operation) -> usize {
     let truth = truth(&[(2, put("k", "a")), (3, register("b", 1)), (5, put("k", "c"))]);
     check(&truth, &[operation]).len()

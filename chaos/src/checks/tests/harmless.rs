@@ -8,7 +8,7 @@ pub(super) fn fault(kind: FaultKind, began: u64, ended: u64) -> FaultRecord {
     FaultRecord { ended: Some(ms(ended)), ..FaultRecord::new(kind, Some((1, 1)), ms(began)) }
 }
 
-/// A write each 500 ms, but none between these times.
+/// A write every 500 ms, except during `silent`.
 fn writes(silent: std::ops::Range<u64>) -> Vec<Operation> {
     let times = (0..20_000).step_by(500).filter(|at| !silent.contains(at));
     times.map(|at| wrote(put("k", "a"), at, at, at + 10)).collect()

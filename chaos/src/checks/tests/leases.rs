@@ -58,7 +58,7 @@ fn leases_that_end_early_are_caught() {
     let left = RouteCommand::Unregister(Unregister { key: key("b"), claim: None, epoch: Some(3) });
     let (left, back) = (wrote(left, 4, 20, 30), wrote(register("b", 3), 5, 40, 50));
     assert_eq!(early(&[left, back, listed(false, 500, 600)], None, 0).violations.len(), 1);
-    // Acknowledged after the expiry had been applied, even: nobody may be told so.
+    // The heartbeat is even acknowledged after the expiry was applied, which must never happen.
     assert_eq!(gone(ExpiryCause::Silent, &[registered(), seen(1_100), beat(1_050, 1_200)]), 1);
 }
 

@@ -40,7 +40,7 @@ fn good_histories_of_a_key_pass_and_broken_ones_are_caught() {
         vec![a(), read(None, 1, 5, 20)],
         vec![a(), read(Some(("a", 2)), 2, 5, 20)],
         vec![a(), b(), read(Some(("a", 2)), 2, 25, 40), read(Some(("b", 3)), 3, 25, 40)],
-        // Unknown: never, or late.
+        // A write of unknown outcome may never happen, or happen late.
         vec![unknown(put("k", "a")), read(None, 1, 2, 3)],
         vec![unknown(put("k", "a")), read(None, 1, 2, 3), read(Some(("a", 2)), 2, 4, 5)],
         vec![a(), unknown(delete), read(None, 3, 11, 12)],
@@ -61,10 +61,10 @@ fn good_histories_of_a_key_pass_and_broken_ones_are_caught() {
         vec![wrote(put("k", "a"), 2, 0, 99), read(Some(("a", 2)), 2, 5, 6), read(None, 1, 7, 8)],
         // An unknown write that was undone by nobody.
         vec![unknown(put("k", "a")), read(Some(("a", 2)), 2, 2, 3), read(None, 2, 4, 5)],
-        // A conditional write that did not look.
+        // A conditional write that ignored its condition.
         vec![a(), wrote(put_if("b", 0), 3, 20, 30)],
         vec![a(), b(), wrote(put_if("c", 2), 4, 40, 50)],
-        // It lies about its index: this checker does not care, and finds it all the same.
+        // The read reports a false index. This checker ignores indices, and still finds the stale read.
         vec![a(), read(None, 99, 11, 12)],
     ];
     assert_each_has(1, &histories);
@@ -87,7 +87,7 @@ fn good_histories_of_a_broker_pass_and_broken_ones_are_caught() {
     assert_each_has(0, &histories);
     let second = || wrote(register("b", 2), 3, 20, 30);
     let histories = [
-        // Claim 6: a ghost, in the list or in a route.
+        // Claim 6: a removed broker is still in the list or in a route.
         vec![first(), unregistered(2, 11, 12), listed(Some(1), 13, 14)],
         vec![first(), unregistered(2, 11, 12), routed(13, 14)],
         vec![first(), listed(None, 11, 12), listed(Some(1), 13, 14)],
@@ -125,8 +125,8 @@ fn step(state: &u64, call: &RegisterCall) -> Option<u64> {
     }
 }
 
-/// A run of a true register: each call takes effect at one moment between its begin and its end,
-/// some ends are never heard of, and some of those calls never take effect.
+/// A history of a correct register: each call takes effect at one moment between its start and its end. Some calls get no
+/// answer, and some of those never take effect.
 fn generated(random: &mut Random, length: u64) -> Vec<Timed<RegisterCall>> {
     let (mut state, mut calls) = (0, Vec::new());
     for n in 1..=length {

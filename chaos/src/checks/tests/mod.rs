@@ -1,4 +1,4 @@
-//! The checkers' own tests: true histories pass, and each claim broken in several ways is caught.
+//! The checkers' own tests: correct histories pass, and several violations of each claim are caught.
 
 mod access;
 mod agreement;

@@ -58,7 +58,7 @@ fn bounds(from: u64, to: u64) -> RemovalBounds {
     RemovalBounds { steady, all_stopped: Vec::new(), refused: ms(300), silent: ms(100) }
 }
 
-/// Violations, judged, and how long it took.
+/// The number of violations, the number of judged processes, and how long each removal took.
 type Found = (usize, u64, Vec<Duration>);
 
 fn found(history: &[Operation], lifetimes: &[BrokerLifetime], bounds: &RemovalBounds) -> Found {

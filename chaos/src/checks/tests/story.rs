@@ -1,4 +1,4 @@
-//! Short histories for the checkers' own tests: a true one to begin with, which each test breaks.
+//! Building blocks of the short histories that the checkers' own tests use.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use crate::checks::agreement::Truth;
 use crate::history::{Answer, Call, Operation, Outcome, Read, ReadTarget};
 use crate::workload::session::registration;
 
-/// What a checker finds in a true history.
+/// What a checker finds in a correct history.
 pub(super) const NOTHING: [&str; 0] = [];
 
 pub(super) fn ms(ms: u64) -> Duration {
@@ -120,7 +120,7 @@ pub(super) fn read(held: Option<(&str, Index)>, index: Index, began: u64, ended:
     saw(ReadTarget::Kv("n".into(), "k".into()), body, index, began, ended)
 }
 
-/// The list of brokers, with broker b as of this write of its own, or without it.
+/// A read of the list of brokers. It shows broker b with this `seq`, or no broker if that is `None`.
 pub(super) fn listed(seq: Option<u64>, index: Index, began: u64, ended: u64) -> Operation {
     let entry = seq.map(|seq| {
         json!({

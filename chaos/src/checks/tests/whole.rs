@@ -50,7 +50,7 @@ fn found(breaking: impl FnOnce(&mut Evidence)) -> Vec<String> {
 fn each_broken_run_is_caught_by_its_checker() {
     assert_eq!(found(|_| ()), NOTHING, "a good run passes");
     let with = |operation: Operation| found(|run| run.operations.push(operation));
-    // Seen by its index, and by what it says.
+    // The stale read is caught both by its index and by its value.
     assert_eq!(with(read(None, 1, 60, 61)), ["order", "linearizable"]);
     let old = || local(read(None, 1, 60, 61), Some(2));
     assert_eq!(with(old()), ["min_index"]);
