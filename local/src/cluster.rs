@@ -31,7 +31,7 @@ pub const STOP_GRACE: Duration = Duration::from_secs(8);
 /// The RocketMQ cluster of all embedded brokers, under RocketMQ's own default name.
 pub const BROKER_CLUSTER: &str = "DefaultCluster";
 
-/// Between two looks at something that is awaited.
+/// How often an awaited condition is checked.
 const LOOK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// How long one replica may take to tell its status.
@@ -97,7 +97,7 @@ impl LocalCluster {
         urls.collect::<Vec<_>>().join(",")
     }
 
-    /// A client of all replicas that knows nothing yet.
+    /// A new client of all replicas, which has not learned anything about them yet.
     pub fn client(&self, options: Options) -> Result<Client, Error> {
         Client::new(self.namesrv().split(','), options).map_err(Error::new)
     }
@@ -143,7 +143,7 @@ impl LocalCluster {
     }
 
     /// Starts a broker that serves at `address`, unless its process is there already.
-    /// `launcher` has the words before its command, if any, such as `ip netns exec NAME`. `name` names the process, and
+    /// `launcher` is the prefix of its command, if any, such as `ip netns exec NAME`. `name` names the process, and
     /// the broker too unless `more` has the option `name`.
     pub fn start_broker(
         &self,
@@ -195,7 +195,7 @@ impl LocalCluster {
         self.processes.lock().get_mut(&process.into()).map(look)
     }
 
-    /// Hands out a process. The cluster knows nothing of it from then on.
+    /// Removes a process from the cluster's table and returns it. The caller owns it from then on.
     pub fn take(&self, process: impl Into<ProcessName>) -> Option<Process> {
         self.processes.lock().remove(&process.into())
     }
@@ -238,7 +238,7 @@ impl LocalCluster {
         let name = process.into();
         let Some(paused) = self.process(name.clone(), Process::pause) else { return Ok(false) };
         paused?;
-        // Somebody else may let it go on meanwhile.
+        // Another task may resume the process meanwhile.
         let is_stopping = |process: &mut Process| process.is_paused && !process.is_stopped();
         while self.process(name.clone(), is_stopping) == Some(true) {
             sleep(LOOK_INTERVAL).await;

@@ -1,4 +1,4 @@
-//! One HTTP request to one replica, and what came of it. `signpost-client` would repeat a failed request at
+//! One HTTP request to one replica, and its outcome. `signpost-client` would repeat a failed request at
 //! another replica; here the caller sees each outcome, and knows which replica gave it.
 //!
 //! Errors are sentences. The free functions open a connection for each request; a [`Caller`] keeps its own.
@@ -24,7 +24,7 @@ use tokio::time::timeout;
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 /// How much longer than the deadline of its request a caller waits for the answer.
 const DEADLINE_GRACE: Duration = Duration::from_millis(300);
-/// No answer that is asked for here is longer.
+/// The limit on the size of an answer's body.
 const BODY_BYTES_MAX: usize = 64 << 20;
 
 /// A request.
@@ -36,7 +36,7 @@ pub struct Request {
     pub path: String,
     /// The JSON body, if there is one.
     pub body: Option<Value>,
-    /// The admin token, if the request needs one.
+    /// The bearer token of this request. `None` means the dialer's token, if it has one.
     pub token: Option<String>,
 }
 
@@ -102,7 +102,7 @@ impl Answer {
         self.number(headers::INDEX)
     }
 
-    /// The log index at which what was read changed last.
+    /// The log index of the last change to the data that was read.
     pub fn modified(&self) -> Option<u64> {
         self.number(headers::MODIFIED)
     }
@@ -125,7 +125,7 @@ impl Answer {
     }
 }
 
-/// What came of a request.
+/// The outcome of a request.
 #[derive(Debug)]
 pub enum Reply {
     /// The replica answered.
@@ -174,7 +174,7 @@ pub struct ReplicaDialer {
     /// TCP, TLS, or a simulated network.
     #[default(Arc::new(TcpDialer))]
     pub dial: Arc<dyn Dial>,
-    /// It is shown with all calls that have none of their own.
+    /// The bearer token for all requests that have none of their own.
     pub token: Option<Secret>,
 }
 
@@ -234,7 +234,7 @@ impl Caller {
         read_status(&self.get(host, "/v1/cluster", within).await?)
     }
 
-    /// Makes a request as [`Caller::get`] does. It must be one that may arrive twice.
+    /// Makes a request, and repeats it as [`Caller::get`] does. So it must be safe for the request to arrive twice.
     pub async fn send(
         &mut self,
         address: impl Display,
@@ -267,7 +267,7 @@ impl Caller {
         let stream = self.dialer.dial.dial(address).await.map_err(|error| error.to_string())?;
         let (sender, connection) =
             http1::handshake(TokioIo::new(stream)).await.map_err(|error| error.to_string())?;
-        // This task ends with the connection. Whoever waits for an answer is told by then.
+        // This task ends with the connection. A caller that still waits for an answer then gets an error.
         tokio::spawn(connection);
         Ok(sender)
     }
@@ -302,7 +302,7 @@ mod tests {
         let serving = tokio::spawn(async move {
             for _connection in 0..2 {
                 let (mut stream, _) = listener.accept().await.expect("a connection");
-                // The first connection serves three requests, the second one.
+                // The first connection serves three requests, and the second serves one.
                 for _request in 0..3 {
                     let mut request = [0; 1024];
                     if stream.read(&mut request).await.expect("a request") == 0 {

@@ -6,10 +6,10 @@
 //! | [`cluster`] | replicas and brokers together: start, kill, pause, stop |
 //! | [`plan`] | how each of them is started |
 //! | [`process`], [`log`], [`usage`] | one child process: its signals and its end, its log, what it uses |
-//! | [`http`] | one HTTP request to one replica, and what came of it |
+//! | [`http`] | one HTTP request to one replica, and its outcome |
 //! | [`proxy`] | passes connections on, and can hold them up or close them |
 //! | [`ports`] | ports of loopback that no other run has |
-//! | [`random`] | chance from a seed |
+//! | [`random`] | random numbers from a seed |
 
 pub mod cluster;
 pub mod http;
@@ -43,7 +43,7 @@ impl From<std::io::Error> for Error {
     }
 }
 
-/// Makes attempts, with a pause between them, until one succeeds or time is up. Returns what came of the last one.
+/// Makes attempts, with a pause between them, until one succeeds or time is up. Returns the result of the last one.
 pub async fn retry<T, E, F: Future<Output = Result<T, E>>>(
     within: Duration,
     pause: Duration,

@@ -1,4 +1,4 @@
-//! The log of a child process: where it is written, and its end.
+//! The log of a child process: where it is written, and its last lines.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, PipeReader, Read as _, Seek as _, SeekFrom, Write as _};
@@ -25,7 +25,7 @@ pub enum LogOutput {
 }
 
 impl LogOutput {
-    /// Opens the output, and the end of a pipe that must stay open as long as the process runs.
+    /// Opens the output. For a stalled pipe, also returns its reading end, which must stay open while the process runs.
     pub(crate) fn open(self, log: &Path) -> io::Result<(OwnedFd, Option<PipeReader>)> {
         let file = match self {
             LogOutput::File => OpenOptions::new().create(true).append(true).open(log)?,
@@ -37,7 +37,7 @@ impl LogOutput {
     }
 }
 
-/// Both ends of a pipe in which the next byte would have to wait.
+/// Both ends of a full pipe, so that the next write blocks.
 fn full_pipe() -> io::Result<(OwnedFd, Option<PipeReader>)> {
     let (unread, mut pipe) = io::pipe()?;
     ioctl_fionbio(&pipe, true)?;

@@ -41,11 +41,11 @@ pub struct ReplicaPlan {
     pub remoting: SocketAddr,
     /// Where its peers reach it.
     pub peer: SocketAddr,
-    /// Where it listens for its peers, if a proxy stands between.
+    /// Where it listens for its peers, if a proxy is in between.
     pub peer_listen: Option<SocketAddr>,
     /// Which member it is.
     pub membership: Membership,
-    /// Words before its command, such as `ip netns exec NAME`.
+    /// The prefix of its command, such as `ip netns exec NAME`.
     pub launcher: Vec<String>,
     /// Its own options. They replace those that the cluster gives it.
     pub options: CommandOptions,

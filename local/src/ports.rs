@@ -14,8 +14,8 @@ const FIRST: u16 = 12_000;
 /// Ports in a block.
 const BLOCK: u16 = 24;
 const BLOCKS: u16 = 320;
-/// Where the locks are, in the system's directory for temporary files; each user has a directory of
-/// their own, for nobody may lock another one's files. (Their ports are still told apart: by binding.)
+/// The directory of the lock files, inside the system's temporary directory. Each user has their own, because nobody may
+/// lock another user's files. Between users, only the trial bind in `take` avoids ports in use.
 const LOCKS: &str = "signpost-ports";
 
 /// Ports of loopback, ours until dropped.
@@ -23,12 +23,12 @@ const LOCKS: &str = "signpost-ports";
 pub struct Ports {
     /// What is left of the latest block.
     free: Range<u16>,
-    /// Only held: each lock ends with its file, however this process ends.
+    /// The lock files are only kept open. Each lock ends when its file is closed, however this process ends.
     locks: Vec<File>,
 }
 
 impl Ports {
-    /// The next port that no stranger listens on.
+    /// The next port that no other program listens on.
     ///
     /// # Errors
     /// When all ports are in use, or the locks cannot be written.

@@ -19,14 +19,14 @@ pub const PLANTED: &str = "SIGNPOST_PLANTED";
 const EXIT_WITH_PARENT: &str = "--exit-on-stdin-close";
 /// How long a launcher may outlive the program that it started.
 const LAUNCHER_GRACE: Duration = Duration::from_secs(10);
-/// Between two looks at a process that is to end.
+/// How often a process is checked while waiting for its end or for its log.
 const LOOK_INTERVAL: Duration = Duration::from_millis(2);
 
 /// The command `program args…` for a child process that runs `signpost`. It ends with its parent, and it
 /// does not inherit the parent's `SIGNPOST_…` variables, except [`PLANTED`].
 ///
-/// With a `launcher` (`ip netns exec NAME`, for instance) that is run instead. It must become the program or
-/// start it.
+/// If there is a `launcher` (`ip netns exec NAME`, for instance), the command runs that instead. The launcher must exec the
+/// program or start it as a child.
 pub fn signpost(program: &Path, launcher: &[String], args: &[String]) -> Command {
     let words: Vec<&Path> = launcher.iter().map(Path::new).chain([program]).collect();
     let mut command = Command::new(words[0]);
@@ -177,14 +177,14 @@ impl Process {
         }
     }
 
-    /// The same without a runtime: the calling thread waits.
+    /// Like [`Process::kill`], but needs no runtime: it blocks the calling thread.
     pub fn kill_blocking(&mut self) {
         self.send_kill();
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 
-    /// A process that has ended already is no failure.
+    /// Sends SIGKILL. It is no failure if the process has ended already.
     fn send_kill(&mut self) {
         if self.exit_status().is_none() {
             let _ = self.signal(Signal::KILL);
@@ -232,7 +232,7 @@ impl Process {
     pub async fn until_logged(&mut self, text: &str, within: Duration) -> io::Result<()> {
         let deadline = Instant::now() + within;
         while !self.log().contains(text) {
-            // The text may be its last words.
+            // The process may have logged the text just before it ended.
             let has_ended = self.exit_status().is_some() && !self.log().contains(text);
             if has_ended || Instant::now() > deadline {
                 let (name, tail) = (&self.name, self.log_tail());

@@ -1,4 +1,4 @@
-//! A TCP proxy that also serves as a load balancer. It can hold up what passes, or close all connections.
+//! A TCP proxy that also serves as a load balancer. It can hold back all data, or close all connections.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -12,7 +12,7 @@ use tokio::sync::{Mutex, watch};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-/// After this time the next server is tried.
+/// How long connecting to a server may take before the next one is tried.
 const DIAL_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Passes each connection on to one of its servers, in turn, and skips those that refuse it. It ends when it is dropped.
@@ -76,12 +76,12 @@ impl Proxy {
         self.close_all().await;
     }
 
-    /// From now on nothing passes, no end of a connection either, and nobody is told.
+    /// From now on nothing passes, not even the close of a connection, and neither end gets an error.
     pub fn cut(&self) {
         self.is_cut.send_replace(true);
     }
 
-    /// Everything passes again, what was held up first.
+    /// Lets data pass again, beginning with what was held back.
     pub fn restore(&self) {
         self.is_cut.send_replace(false);
     }
@@ -92,7 +92,7 @@ impl Proxy {
     }
 }
 
-/// Whatever ends it, both ends learn of it when the streams are dropped.
+/// Forwards one connection. However this ends, it drops both streams, which tells both ends.
 async fn pass(
     mut from: TcpStream,
     source: IpAddr,
@@ -137,7 +137,7 @@ async fn one_way(
 }
 
 async fn until_restored(is_cut: &mut watch::Receiver<bool>) {
-    // Its sender outlives every connection.
+    // This cannot fail, because the sender outlives every connection.
     let _ = is_cut.wait_for(|is_cut| !is_cut).await;
 }
 

@@ -1,4 +1,4 @@
-//! All chance in a chaos run or a test comes from its seed, through this generator (SplitMix64, Steele et al. 2014).
+//! All randomness in a chaos run or a test comes from its seed, through this generator (SplitMix64, Steele et al. 2014).
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use std::time::Duration;
 pub struct Random(pub u64);
 
 impl Random {
-    /// One of a seed's streams: how much is drawn from one does not move the others.
+    /// One of a seed's independent streams: drawing from one does not affect the others.
     pub fn fork(seed: u64, stream: u64) -> Random {
         let mut random = Random(seed ^ stream.wrapping_mul(0xD605_1CE5_15C9_B2A3));
         random.next();
@@ -44,12 +44,12 @@ impl Random {
         Duration::from_millis(from + self.below(to.saturating_sub(from)))
     }
 
-    /// One of a list, which is not empty.
+    /// A random element of a list, which must not be empty.
     pub fn pick<'a, T>(&mut self, from: &'a [T]) -> &'a T {
         &from[self.below(from.len())]
     }
 
-    /// One of these choices, each as often as its weight says. Not all weights are 0.
+    /// One of these choices, each as often as its weight says. At least one weight must be above 0.
     pub fn weighted<T: Copy>(&mut self, choices: &[(u64, T)]) -> T {
         let mut left: u64 = self.below(choices.iter().map(|(weight, _)| weight).sum());
         for (weight, choice) in choices {
