@@ -26,7 +26,7 @@ use tokio::time::Instant;
 
 use crate::error::Error;
 
-/// What a pull may take beyond its hold. Stock brokers look at held pulls every 5 s.
+/// How much longer than its hold time a pull may take. Stock brokers check held pulls every 5 s.
 const HOLD_SLACK: Duration = Duration::from_secs(10);
 
 /// Connections to brokers, or to name servers. They close when this is dropped.
@@ -67,7 +67,7 @@ impl Brokers {
         self.call_for(address, request, Duration::ZERO, &[response::SUCCESS]).await
     }
 
-    /// The same, and reads the body of the answer.
+    /// Sends a request that must succeed, and parses the JSON body of the answer.
     pub(crate) async fn json<T: DeserializeOwned>(
         &self,
         address: &str,
@@ -174,7 +174,7 @@ impl QueueCalls<'_> {
         self.pull(offset, &Subscription::default(), one, Duration::ZERO).await
     }
 
-    /// The offset of a place in the queue. That of a time is exact with every broker.
+    /// The offset of a place in the queue. For a time it is exact with every broker, also with 4.9.
     pub(crate) async fn offset_of(&self, place: StartFrom) -> Result<i64, Error> {
         let time_ms = match place {
             StartFrom::First => return self.offset(request::GET_MIN_OFFSET, self.ext()).await,

@@ -31,7 +31,7 @@ pub struct Options {
     pub token: Option<Secret>,
     /// Signs all requests in RocketMQ's protocol: those to brokers, and to a `namesrvAddr`.
     pub signing_key: Option<Arc<SigningKey>>,
-    /// How long one request may take. It begins again if 64 KiB have arrived on the connection meanwhile, up to ten times.
+    /// How long one request may take. The timer restarts up to nine times if the connection has received 64 KiB meanwhile.
     #[default(Duration::from_secs(5))]
     pub timeout: Duration,
     /// How often routes are read anew from a `namesrvAddr`. The HTTP API tells changes at once.
@@ -46,9 +46,9 @@ pub(crate) enum Names {
     Servers(Arc<NameServers>),
 }
 
-/// The way to one RocketMQ installation. Clones are cheap. Each producer and consumer that it makes has its own
-/// connections to brokers, and lives on without it. Make them inside a tokio runtime that outlives them: their tasks
-/// run there.
+/// The entry point to one RocketMQ installation. Clones are cheap. Each producer and consumer that it makes has its own
+/// connections to brokers, and keeps working after the client is dropped. Make them inside a tokio runtime that outlives
+/// them: their tasks run there.
 #[derive(derive_more::Debug, Clone)]
 #[debug("Client {{ .. }}")]
 pub struct Client {
@@ -148,7 +148,7 @@ impl Client {
         Brokers::new(options, self.key.clone(), self.timeout)
     }
 
-    /// A watch of no topic yet.
+    /// A new route watch, without any topics yet.
     pub(crate) fn watch(&self, options: WatchOptions) -> Result<RouteWatch, Error> {
         match &self.names {
             Names::Cluster(cluster) => Ok(cluster.watch(Vec::<String>::new(), options)?),
@@ -166,7 +166,7 @@ impl Client {
         if timeout(self.timeout * 2, told).await.is_ok() {
             return Ok(());
         }
-        // The watch keeps its errors to itself. A call of our own finds out what is wrong.
+        // The watch does not report its errors, so a direct call finds out what is wrong.
         self.route(ANY_TOPIC, ReadMode::AnyLocal).await?;
         Err(Error::NoRoute(format!("the routes of {topics:?} did not arrive in time")))
     }

@@ -76,7 +76,7 @@ pub enum Error {
 pub(crate) struct Failures(Vec<(Discriminant<Error>, Option<i32>)>);
 
 impl Failures {
-    /// Notes an outcome, and returns the error if it is the first of its kind. At most eight kinds count.
+    /// Records an outcome, and returns the error if it is the first of its kind. After eight kinds, none is returned.
     pub(crate) fn if_new<'a>(&mut self, error: Option<&'a Error>) -> Option<&'a Error> {
         if error.is_none() {
             self.0.clear();

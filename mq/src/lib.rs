@@ -52,7 +52,7 @@ pub use signpost_producer as producer;
 pub use signpost_producer::{Message, MessageQueue, Producer, ProducerConfig, SendError, Sent};
 pub use signpost_remoting::SigningKey;
 
-/// Has the examples of the manual compiled.
+/// Makes the doctests compile the examples of the manual.
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/CONSUMER.md")]
 struct Manual;

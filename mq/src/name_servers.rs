@@ -1,4 +1,4 @@
-//! Name servers that speak RocketMQ's protocol. They do not tell changes, so routes are polled.
+//! Name servers that speak RocketMQ's protocol. They do not push changes, so routes are polled.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -47,9 +47,9 @@ impl NameServers {
         Ok(Self { addresses, requests, poll, current: AtomicUsize::new(0) })
     }
 
-    /// Asks the current server, and all others if it fails or is silent for a fifth of the timeout. Reads the first
-    /// success. A server that has just been restarted knows no topic, so the others are also asked after that answer. But
-    /// they get only that fifth then, or a frozen one would hold up every poll that includes a missing topic.
+    /// Asks the current server, and all others if it fails or is silent for a fifth of the timeout. Parses the first
+    /// success. A server that has just restarted knows no topic, so the others are also asked after `TOPIC_NOT_EXIST`. But
+    /// they get only a fifth of the timeout then, or a frozen one would delay every poll that includes a missing topic.
     async fn ask<T, E: std::fmt::Display>(
         &self,
         request: RemotingCommand,

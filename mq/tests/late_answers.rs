@@ -18,13 +18,13 @@ use signpost_testkit::wait::{PATIENCE, until, until_true};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-/// An answer to a pull or to a question for an offset, about a queue whose last message has offset 0.
+/// An answer to a pull or to a request for an offset, about a queue whose last message has offset 0.
 fn answer(code: i32, offset: i64) -> RemotingCommand {
     let pull = PullResponse { next_begin_offset: offset, max_offset: 1, ..Default::default() };
     RemotingCommand::response(code).with_ext(pull.to_ext().with("offset", offset))
 }
 
-/// It also answers the questions for the members and for the lock. Its body is no record.
+/// A success that also answers the requests for the members and for the lock. Its body is no valid record.
 fn success(offset: i64) -> RemotingCommand {
     let body =
         r#"{"consumerIdList":["c"],"lockOKMQSet":[{"brokerName":"a","queueId":0,"topic":"t"}]}"#;

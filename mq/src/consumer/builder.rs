@@ -100,7 +100,7 @@ impl Client {
 }
 
 impl ConsumerBuilder {
-    /// Adds a topic. `tags` is `*` for all messages, or such as `new || paid`.
+    /// Adds a topic. `tags` is `*` for all messages, or a list such as `new || paid`.
     pub fn subscribe(mut self, topic: impl Into<String>, tags: impl Into<String>) -> Self {
         self.topics.push((topic.into(), tags.into()));
         self
@@ -168,8 +168,8 @@ impl ConsumerBuilder {
         self
     }
 
-    /// How long a queue that is given up waits for the messages that the program works on. Default: 10 s. An ordered
-    /// consumer keeps the queue for as long as it takes, unless it is being closed.
+    /// How long the consumer, when it gives up a queue, waits for the messages that the program works on. Default: 10 s. An
+    /// ordered consumer keeps the queue for as long as it takes, unless it is being closed.
     pub fn handover_timeout(mut self, timeout: Duration) -> Self {
         self.settings.handover_timeout = timeout;
         self
@@ -186,7 +186,7 @@ impl ConsumerBuilder {
     /// that does not exist yet is read when it does.
     ///
     /// # Errors
-    /// A setting cannot work, the name service does not answer, or no broker of the topics takes the consumer.
+    /// A setting cannot work, the name service does not answer, or no broker of the topics accepts the consumer.
     pub async fn start(self) -> Result<Consumer, Error> {
         if self.topics.is_empty() {
             return Err(Error::Invalid("a consumer needs a topic: call `subscribe`".into()));

@@ -13,10 +13,10 @@ use super::marks::Mark;
 use super::window::Ticket;
 use crate::error::Error;
 
-/// The delay levels that mean something else: the broker chooses the delay, or there is no retry.
+/// Two special delay levels: the broker chooses the delay, or there is no retry.
 const BROKER_CHOOSES: i32 = 0;
 const DEAD_LETTER: i32 = -1;
-/// The pause before a message is delivered again that the broker did not take back. It is Java's.
+/// The pause before a message that the broker did not take back is delivered again. The Java client uses the same.
 const NOT_TAKEN_PAUSE: Duration = Duration::from_secs(5);
 
 /// A message that the group's progress waits for. It can be moved to any task or thread. Dropping it, as a panic or a
@@ -62,8 +62,8 @@ impl Delivery {
         self.fail(BROKER_CHOOSES);
     }
 
-    /// The same with one of the broker's delay levels: by default 1 is 1 s, 2 is 5 s, and 18 is 2 h. With 0 the broker
-    /// chooses. A consumer that retries the message itself ignores the level.
+    /// Like [`Delivery::retry`], with one of the broker's delay levels: by default 1 is 1 s, 2 is 5 s, and 18 is 2 h. With
+    /// 0 the broker chooses. A consumer that retries the message itself ignores the level.
     pub fn retry_at_level(mut self, level: u8) {
         self.fail(level.into());
     }
@@ -97,7 +97,7 @@ impl Drop for Delivery {
     }
 }
 
-/// Hands a message back to its broker, or delivers it again. It holds the progress until the broker has it.
+/// Hands a failed message back to its broker, or delivers it again. The progress cannot pass it until the broker has it.
 async fn failed(held: Arc<HeldQueue>, ticket: Ticket, mut message: Received, level: i32) {
     let (settings, queue) = (&held.shared.settings, &held.queue);
     let is_dead = level == DEAD_LETTER || message.retries() >= settings.max_retries();

@@ -18,9 +18,9 @@ use super::member::{Member, Notices, unwound};
 use super::{ConsumerBuilder, Delivery, QueueStatus, Received};
 use crate::error::Error;
 
-/// After this long a worker lets other tasks have its thread. A handler may never wait, and pulls and locks must go on.
+/// A worker yields its thread after this long, because a handler may never await, and pulls and locks must go on.
 const TIME_SLICE: Duration = Duration::from_millis(1);
-/// After a message that took longer than that, this many are expected to take long too.
+/// After a message that took longer than [`TIME_SLICE`], this many more are expected to take long too.
 const SLOW_MESSAGES: u32 = 32;
 
 /// A member of a consumer group: see [`Client::consumer`](crate::Client::consumer). It outlasts failures of brokers and
@@ -135,8 +135,8 @@ impl Consumer {
     }
 }
 
-/// The tasks of [`Consumer::run`]. Each takes one message after the other, so a message costs neither a task of its own
-/// nor, while there are more, the wake-up of a thread.
+/// The tasks of [`Consumer::run`]. Each takes one message after the other. So a message needs no task of its own, and no
+/// thread has to be woken while more messages are waiting.
 struct Workers<H> {
     inbox: Arc<Inbox>,
     handler: Mutex<H>,
@@ -179,8 +179,8 @@ where
             if self.first_idle.try_lock().is_ok() {
                 self.none_is_idle.notify_one();
             }
-            // Tokio keeps the worker that this one has just woken on this thread. It must run before a long computation,
-            // or the other threads stay idle.
+            // Tokio schedules the worker that was just woken on this same thread. So this one yields before a long
+            // computation, or the other threads would stay idle.
             let is_slow = self.slow_left.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1));
             if is_slow.is_ok() || worked >= TIME_SLICE {
                 yield_now().await;

@@ -38,7 +38,7 @@ pub(super) struct Shared {
     pub(super) ready: mpsc::UnboundedSender<Arc<HeldQueue>>,
     /// Cancelled when the consumer is closed or dropped.
     pub(super) stop: CancellationToken,
-    /// A delivery may be dropped on any thread.
+    /// The runtime for retries. It is kept here because a delivery may be dropped on any thread.
     pub(super) runtime: Handle,
 }
 
@@ -109,7 +109,7 @@ pub(super) struct HeldQueue {
     pub(super) stop: CancellationToken,
     /// Cancelled when the first attempt to start reading has succeeded or failed.
     pub(super) tried: CancellationToken,
-    /// Wakes the task when what it waits for has come: see [`State::awaited`].
+    /// Wakes the queue's task when the condition that it waits for holds: see [`State::awaited`].
     pub(super) wake: Notify,
     /// Makes the task ask for the lock now.
     pub(super) relock: Notify,
@@ -139,7 +139,7 @@ pub(super) struct State {
     pub(super) is_current: bool,
     /// `None` means that no message is known yet.
     pub(super) marks: Option<Marks>,
-    /// Whether the message before the first one was looked for, as a mark.
+    /// Whether the message before the first one to read was looked up, to serve as a mark.
     pub(super) has_looked_back: bool,
     /// Until when the lock surely holds.
     pub(super) locked_until: Option<Instant>,
@@ -203,7 +203,7 @@ impl HeldQueue {
         self.with(|state| (!request.is_cancelled()).then(|| change(state)));
     }
 
-    /// Waits for something. Only the queue's task calls this, for one thing at a time.
+    /// Waits until this condition holds. Only the queue's task calls this, for one condition at a time.
     pub(super) async fn until(self: &Arc<Self>, awaited: Awaited) {
         while !self.with(|state| {
             let has_come = self.has_come(state, awaited);

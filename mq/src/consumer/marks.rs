@@ -1,8 +1,8 @@
-//! Notices that the messages of a queue were replaced by others with the same offsets: its topic was deleted and created
+//! Detects that the messages of a queue were replaced by others with the same offsets: its topic was deleted and created
 //! again, or the end of its broker's log was lost in a crash or a change of master.
 //!
-//! Brokers do not tell that. So the consumer remembers messages that it has read, and asks for the first offset that was
-//! stored later. If that offset is not greater than the message's, the new messages begin there.
+//! Brokers do not report that. So the consumer remembers a message that it has read (a *mark*), and asks for the first
+//! offset that was stored later. If that offset is not greater than the mark's, the new messages begin there.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -65,7 +65,7 @@ impl Mark {
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Marks {
-    /// The latest one at the last check. Those that were read since may already belong to a new topic.
+    /// The mark that was the latest at the last check. Messages that were read since may already belong to a new topic.
     checked: Mark,
     latest: Mark,
     /// The connection of the last check. A broker's connections close when its log loses its end.
@@ -159,7 +159,7 @@ impl HeldQueue {
     ) -> Result<bool, Error> {
         match self.with(|state| (state.marks, state.has_looked_back)) {
             (Some(marks), _) if marks.connection != connection => return self.is_unchanged().await,
-            // The queue begins again before its mark. A later check would deliver a new topic's first messages twice.
+            // Reading restarts at or before the mark. A later check would deliver a new topic's first messages twice.
             (Some(marks), _) if from <= marks.latest.offset => return self.is_unchanged().await,
             (None, false) if from > 0 => {}
             _ => return Ok(true),

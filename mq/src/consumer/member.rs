@@ -32,11 +32,11 @@ use crate::topics::readable;
 /// How often the shares are computed without a notice, and how old a heartbeat may be then. Brokers forget a member
 /// after 120 s.
 const ROUND: Duration = Duration::from_secs(10);
-/// The same after a failure.
+/// How soon the shares are computed again after a round has failed.
 const ROUND_AFTER_FAILURE: Duration = Duration::from_millis(500);
 /// Notices that come within this time cause one round.
 const ROUND_MIN: Duration = Duration::from_millis(20);
-/// Without locks, nothing says when the former holder of a queue has stored its last progress. It gets this long.
+/// Without locks, nothing says when a queue's former holder has stored its last progress. The new holder waits this long.
 const TAKEOVER_DELAY: Duration = Duration::from_millis(300);
 
 pub(super) struct Member {
@@ -243,7 +243,7 @@ fn routes(table: &RouteTable) -> impl Iterator<Item = (&str, &Route)> {
     table.routes.iter().filter_map(|(topic, route)| Some((topic.as_str(), route.as_deref()?)))
 }
 
-/// The outcome of a task. Its panic goes on in the caller.
+/// The outcome of a task. If the task has panicked, the panic is resumed in the caller.
 pub(super) fn unwound(ended: Result<Result<(), Error>, JoinError>) -> Result<(), Error> {
     match ended.map_err(JoinError::try_into_panic) {
         Ok(outcome) => outcome,
@@ -275,7 +275,7 @@ fn heartbeat(settings: &Settings) -> Heartbeat {
     }
 }
 
-/// What brokers tell a member by themselves, and what happens to its connections.
+/// Handles the requests that brokers send to a member, and the opening and closing of its connections.
 #[derive(Default)]
 pub(super) struct Notices {
     /// Wakes the member's task: the group may have changed, or a broker needs a heartbeat.

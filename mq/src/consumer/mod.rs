@@ -9,7 +9,7 @@
 //! | `allocation.rs` | which queues a member reads (pure) |
 //! | `held.rs`, `reader.rs` | the state of one queue of this consumer; its task, which locks, pulls and stores progress |
 //! | `window.rs` | which messages are open, what the progress is, and whether there is room for more (pure) |
-//! | `marks.rs` | notices that a queue's messages were replaced by others with the same offsets; when that is checked |
+//! | `marks.rs` | detects that a queue's messages were replaced by others with the same offsets; when that is checked |
 //! | `progress_file.rs` | the progress of a broadcasting consumer |
 //!
 //! Sources: RocketMQ `DefaultMQPushConsumerImpl`, `RebalanceImpl`, `RebalancePushImpl`, `ProcessQueue`,

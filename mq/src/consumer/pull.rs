@@ -64,7 +64,7 @@ impl PullConsumer {
             return Err(Error::NoRoute(format!("there is no readable queue {missing}")));
         }
         for held in shared.queues() {
-            // One that is stopping is left over from a call whose future was dropped.
+            // A queue that is already stopping is left over from a call whose future was dropped.
             if !queues.contains(&*held.queue) || held.stop.is_cancelled() {
                 held.stop.cancel();
                 if let Some(reader) = self.readers.get_mut(&*held.queue) {
@@ -110,7 +110,7 @@ impl PullConsumer {
         Ok(())
     }
 
-    /// The same for the first message, the end, or a time. Returns the offset.
+    /// Like [`PullConsumer::seek`], but to the first message, the end, or a time. Returns the offset.
     ///
     /// # Errors
     /// The queue is not assigned, or its broker does not answer.
@@ -121,7 +121,7 @@ impl PullConsumer {
         Ok(offset)
     }
 
-    /// Stores, for each assigned queue, that all messages are processed that [`PullConsumer::poll`] has returned.
+    /// Stores the progress of each assigned queue. Whatever [`PullConsumer::poll`] has returned counts as processed.
     ///
     /// # Errors
     /// The progress of a queue was not stored; that of others may be. Calling again is safe.

@@ -99,7 +99,7 @@ async fn give_up(held: &Arc<HeldQueue>, is_idle: bool) -> Result<(), Error> {
     stored
 }
 
-/// Turns to a new master at once. The former one may be frozen and never answer the pull that it holds, and the new one
+/// Switches to a new master at once. The former one may be frozen and never answer the pull that it holds, and the new one
 /// knows nothing of our lock.
 async fn follow_master(held: &Arc<HeldQueue>) {
     let (mut changes, mut known) = (held.shared.routes.changes(), held.shared.master(&held.queue));

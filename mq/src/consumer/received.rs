@@ -9,7 +9,7 @@ use signpost_remoting::message::{RETRY_PREFIX, StoredMessage, batch, properties,
 
 use crate::error::Error;
 
-/// No body is decompressed to more. Brokers take 4 MiB unless they are told otherwise.
+/// The limit on a decompressed body. By default, brokers accept bodies of up to 4 MiB.
 const BODY_BYTES_MAX: usize = 64 << 20;
 /// The maximum number of messages in a batch that is stored as one record.
 const BATCH_MAX: usize = 1 << 18;
@@ -129,7 +129,7 @@ pub(super) fn wanted(
 ) -> Result<Vec<(i64, usize, Received)>, String> {
     let mut found = Vec::with_capacity(records.len());
     for stored in records {
-        // All messages of a batch hold the progress at its record.
+        // Each unfinished message of a batch keeps the progress at the batch's record.
         let again_from = stored.queue_offset.max(from);
         let mut keep = |one: Received| {
             let has_tag = || one.tag().is_some_and(|own| tags.iter().any(|tag| tag == own));

@@ -34,7 +34,7 @@ pub(super) struct Window<T> {
     /// The messages that may be handed out.
     waiting: VecDeque<(Ticket, T)>,
     unfinished: Amount,
-    /// How many messages the program has in its hands, those from before a restart included.
+    /// How many messages the program is working on, including those from before a restart of the window.
     in_hand: usize,
 }
 
@@ -59,7 +59,7 @@ impl<T> Window<T> {
         *self = Self { next: offset, first, in_hand: self.in_hand, ..Self::default() };
     }
 
-    /// Follows the answer PULL_OFFSET_MOVED, which has three causes. Returns whether the cause is a reset.
+    /// Handles the answer `PULL_OFFSET_MOVED`, which has three causes. Returns whether the cause is a reset.
     pub(super) fn moved(&mut self, answer: PullResponse) -> bool {
         let PullResponse { next_begin_offset: to, min_offset, max_offset, .. } = answer;
         if self.next < min_offset && to == min_offset {
