@@ -16,15 +16,15 @@ use tokio_util::sync::CancellationToken;
 use crate::brokers::Brokers;
 use crate::faults::{Detector, FaultTable};
 
-/// How long a broker may take over a heartbeat (RocketMQ `mqClientApiTimeout`).
+/// How long a broker may take to answer a heartbeat (RocketMQ `mqClientApiTimeout`).
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a broker may take to unregister the producer. A program that closes the producer waits for this.
 const UNREGISTER_TIMEOUT: Duration = Duration::from_secs(1);
-/// Requests at once.
+/// How many brokers get a heartbeat at the same time.
 const CONCURRENCY: usize = 64;
 
 impl Brokers {
-    /// Sends heartbeats (code 34) to the masters until `stop`, and then unregisters the producer (35). Source: RocketMQ
+    /// Sends `HEART_BEAT` to the masters until `stop`, and then `UNREGISTER_CLIENT`. Source: RocketMQ
     /// `MQClientInstance.sendHeartbeatToAllBroker`; unlike there, a broker that is new in a route gets a heartbeat at once.
     pub(crate) async fn keep_registered(
         mut self,
@@ -75,8 +75,8 @@ impl Brokers {
         all.await;
     }
 
-    /// Probes brokers that failed, so that the producer prefers those that can be reached. A probe asks for the next offset
-    /// of a queue (code 30), as in RocketMQ `LatencyFaultToleranceImpl.detectByOneRound`. Never returns.
+    /// Probes brokers that failed, so that the producer prefers those that can be reached. A probe is a `GET_MAX_OFFSET`
+    /// request, as in RocketMQ `LatencyFaultToleranceImpl.detectByOneRound`. Never returns.
     pub(crate) async fn probe(self, faults: Arc<Mutex<FaultTable>>, detector: Detector) {
         loop {
             sleep(detector.interval).await;

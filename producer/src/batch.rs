@@ -1,5 +1,5 @@
-//! Batches: several messages in one request (code 320). All go to one queue, where each is stored as a message of its
-//! own. The functions are pure. Source: RocketMQ `MessageBatch.generateFromList`.
+//! Batches: several messages in one `SEND_BATCH_MESSAGE` request. All go to one queue, where each is stored as a message of
+//! its own. The functions are pure. Source: RocketMQ `MessageBatch.generateFromList`.
 
 use bytes::Bytes;
 use signpost_remoting::message::batch::{BatchMessage, FIXED_BYTES, MESSAGES_MAX, encode};
@@ -11,8 +11,8 @@ use crate::message::{InvalidMessage, Message, wrong};
 /// `WAIT`, and the names and separators of tag, keys and order key.
 const OWN_PROPERTIES_BYTES: usize = 128;
 
-/// Checks messages that are to go together; `ids` are theirs. Returns the first of them, whose topic and order key are
-/// those of all, and the body of the batch.
+/// Checks messages that are to form a batch; `ids` are their message ids. Returns the first message, whose topic and order
+/// key are those of all, and the body of the batch.
 ///
 /// # Errors
 /// One of them cannot be sent, or not with the others.
@@ -75,7 +75,7 @@ pub fn split_into_batches(messages: &[Message], max_bytes: usize) -> Vec<&[Messa
     batches
 }
 
-/// What a message takes in a batch, at most.
+/// An upper bound on the bytes that a message takes in a batch.
 fn entry_bytes_max(message: &Message) -> usize {
     let text = |text: &Option<String>| text.as_ref().map_or(0, String::len);
     let keys: usize = message.keys.iter().map(|key| key.len() + 1).sum();

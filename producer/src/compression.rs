@@ -4,8 +4,8 @@
 //! compressed bytes as they are, so stock consumers have to read what is written here. Source: RocketMQ
 //! `CompressionType`, `Compressor`.
 //!
-//! zstd is the reference library, because it has the levels that stock producers use. As with them, LZ4 writes frames,
-//! not bare blocks.
+//! For zstd the reference library is used, because it has the levels that stock producers use. Like them, this module
+//! writes LZ4 as frames, not as bare blocks.
 
 use std::io::{self, Read, Write as _};
 
@@ -123,7 +123,7 @@ pub fn decompress(flag: i32, body: &Bytes, limit_bytes: usize) -> Result<Bytes, 
         sys_flag::COMPRESSION_LZ4 => read(lz4_flex::frame::FrameDecoder::new(&**body), limit_bytes),
         sys_flag::COMPRESSION_ZSTD => {
             let mut decoder = zstd::stream::read::Decoder::with_buffer(&**body)?;
-            // A frame may ask for a window far beyond its content; the content is bounded below.
+            // A frame may ask for a window far larger than its content. `read` limits only the content.
             decoder.window_log_max(ZSTD_WINDOW_LOG_MAX)?;
             read(decoder, limit_bytes)
         }
@@ -131,7 +131,7 @@ pub fn decompress(flag: i32, body: &Bytes, limit_bytes: usize) -> Result<Bytes, 
     }
 }
 
-/// 8 MiB: what every zstd decoder must grant, and twice the longest body.
+/// A window of 8 MiB, which every zstd decoder must support. It is twice the longest body.
 const ZSTD_WINDOW_LOG_MAX: u32 = 23;
 
 fn read(from: impl Read, limit_bytes: usize) -> Result<Bytes, DecompressError> {

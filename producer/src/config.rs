@@ -21,7 +21,7 @@ const MAX_GROUP_BYTES: usize = 120;
 const RESERVED_GROUP: &str = "DEFAULT_PRODUCER";
 /// The broker belongs to another owner (RocketMQ `NO_BUYER_ID`).
 pub(crate) const NO_BUYER_ID: i32 = 204;
-/// The codes of RocketMQ 5, and `FLOW_CONTROL`, which only says that this broker is overloaded.
+/// The default retry codes: those of RocketMQ 5, and `FLOW_CONTROL`, which only says that this broker is overloaded.
 const RETRY_CODES: [i32; 9] = [
     response::SYSTEM_ERROR,
     response::SYSTEM_BUSY,
@@ -89,7 +89,7 @@ pub struct ProducerConfig {
     /// `backPressureForAsyncSendNum`).
     #[default(1024)]
     pub max_in_flight: usize,
-    /// How many bytes their bodies may have together (RocketMQ `backPressureForAsyncSendSize`).
+    /// How many bytes the bodies of these sends may have together (RocketMQ `backPressureForAsyncSendSize`).
     #[default(100 << 20)]
     pub max_in_flight_bytes: usize,
     /// How often a heartbeat goes to the masters of all topics in use.

@@ -19,15 +19,15 @@ pub struct FaultAvoidance {
     /// Latencies in ascending order (RocketMQ `latencyMax`).
     #[default([50, 100, 550, 1_800, 3_000, 5_000, 15_000].map(Duration::from_millis).into())]
     pub latency_max: Vec<Duration>,
-    /// How long a broker is avoided whose latency has reached the one at the same position (RocketMQ
+    /// How long a broker is avoided when its latency has reached the entry at the same position in `latency_max` (RocketMQ
     /// `notAvailableDuration`).
     #[default([0, 0, 2_000, 5_000, 6_000, 10_000, 30_000].map(Duration::from_millis).into())]
     pub not_available: Vec<Duration>,
     /// The latency that a failed attempt stands for.
     #[default(Duration::from_secs(10))]
     pub failure_latency: Duration,
-    /// Probes brokers that failed. If all brokers are avoided, one that can be reached is then preferred. `None` means
-    /// that there are no probes, and a failure does not mean that a broker cannot be reached.
+    /// Probes brokers that failed. If all brokers are avoided, one that can be reached is then preferred. `None` means that
+    /// there are no probes, and that a transport error does not mark a broker as unreachable.
     pub detector: Option<Detector>,
 }
 

@@ -70,7 +70,7 @@ impl Message {
         Self { topic: topic.into(), body: body.into(), ..Self::default() }
     }
 
-    /// Adds a tag.
+    /// Sets the tag.
     #[must_use]
     pub fn with_tag(mut self, tag: impl Into<String>) -> Self {
         self.tag = Some(tag.into());

@@ -74,10 +74,10 @@ pub struct Attempt {
 /// Why a send, or one attempt of it, had no success.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum Cause {
-    /// The message itself.
+    /// The message itself is invalid.
     #[error(transparent)]
     Invalid(#[from] InvalidMessage),
-    /// The topic has no writable queue, or it is new and the default topic has none (RocketMQ's 10005).
+    /// The topic has no writable queue, or it is new and the default topic has none (RocketMQ's client error 10005).
     #[error("no route: topic {topic} has no writable queue on any master")]
     NoRoute {
         /// The topic.
@@ -99,7 +99,7 @@ pub enum Cause {
         broker: String,
         /// RocketMQ's response code.
         code: i32,
-        /// Its words.
+        /// The remark in its answer.
         remark: String,
     },
     /// The broker was not reached, or did not answer.
@@ -123,7 +123,7 @@ pub enum Cause {
     Forbidden {
         /// The hook's name.
         hook: String,
-        /// Its words.
+        /// The text of the hook's error.
         reason: String,
     },
     /// An [`RpcHook`](crate::RpcHook) failed.
@@ -131,7 +131,7 @@ pub enum Cause {
     Hook {
         /// The hook's name.
         hook: String,
-        /// Its words.
+        /// The text of the hook's error.
         reason: String,
     },
     /// The selector named no queue of the topic.
@@ -155,7 +155,7 @@ pub enum Cause {
 }
 
 impl SendError {
-    /// Did it surely not happen?
+    /// Whether the message was surely not stored.
     #[must_use]
     pub fn is_definite(&self) -> bool {
         matches!(self, Self::Failed { .. })

@@ -214,7 +214,7 @@ impl Producer {
         self.0.routes.queues(&topic, deadline).await
     }
 
-    /// The routes of all topics used so far, and each change of them.
+    /// The routes of all topics that the producer watches, and each change of them.
     #[must_use]
     pub fn routes(&self) -> watch::Receiver<Arc<RouteTable>> {
         self.0.routes.watch.changes()

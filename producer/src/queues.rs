@@ -128,7 +128,7 @@ impl TopicQueues {
         Some((broker.queue(topic, queue_id), broker.address.clone()))
     }
 
-    /// The index of a queue in [`Self::queues`]. A route may have too many to list them.
+    /// The index of a queue in [`Self::queues`]. It is computed, because a route may have too many queues to list.
     pub(crate) fn index_of(&self, queue: &MessageQueue) -> Option<usize> {
         let before = &self.brokers[..self.brokers.iter().position(|broker| broker.has(queue))?];
         Some(

@@ -52,7 +52,7 @@ impl Routes {
         Self { watch, default_topic, default_topic_queue_nums, topics, first_position }
     }
 
-    /// A topic. Its route is watched from now on.
+    /// The state of a topic. Its route is watched from now on.
     pub(crate) fn topic(&self, name: &str) -> Result<Arc<TopicState>, Cause> {
         let mut topics = self.topics.lock();
         if let Some(topic) = topics.get(name) {

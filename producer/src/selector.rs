@@ -25,14 +25,14 @@ impl QueueSelector for ByKey<'_> {
     }
 }
 
-/// This very queue.
+/// A queue as a selector chooses exactly that queue.
 impl QueueSelector for MessageQueue {
     fn select(&self, message: &Message, queues: &TopicQueues) -> Option<usize> {
         queues.index_of(self).filter(|_| self.topic == message.topic)
     }
 }
 
-/// Whatever a function chooses.
+/// A function as a selector chooses the index that it returns.
 impl<F: Fn(&Message, &TopicQueues) -> Option<usize> + Send + Sync> QueueSelector for F {
     fn select(&self, message: &Message, queues: &TopicQueues) -> Option<usize> {
         self(message, queues)

@@ -1,4 +1,4 @@
-//! The libraries in a project that is not ours.
+//! Checks that the libraries can be used in a project outside this workspace.
 
 use std::fs;
 use std::path::Path;
@@ -47,7 +47,7 @@ fn they_leave_the_choice_of_versions_to_the_project() {
     for name in LIBRARIES {
         let package = packages.iter().find(|package| package["name"] == name).expect(name);
         let dependencies = package["dependencies"].as_array().expect("dependencies");
-        // Those of tests are not resolved elsewhere.
+        // Another project does not resolve our dev-dependencies.
         for dependency in dependencies.iter().filter(|dependency| dependency["kind"] != "dev") {
             let requirement = dependency["req"].as_str().expect("a requirement");
             assert!(requirement.starts_with('^'), "{name} asks for {dependency}");

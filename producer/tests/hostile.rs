@@ -1,8 +1,7 @@
-//! Compressed bodies that are none, or that are far more than they look: no panic, and no more
-//! memory than the limit allows.
+//! Compressed bodies that are malformed, or that expand enormously: no panic, and no more memory than the limit allows.
 //!
-//! One test in an executable of its own: the allocator counts for the whole process. What the zstd
-//! library takes is not seen by it; that is bounded by the window that it is given.
+//! This is the only test in its executable, because the allocator counts for the whole process. The allocator does not see
+//! the memory of the zstd library, which is bounded by the window limit instead.
 
 use std::io::Write as _;
 
@@ -16,9 +15,9 @@ use signpost_testkit::random::{Random, seeded};
 static MEMORY: PeakAlloc = PeakAlloc;
 
 const LIMIT_BYTES: usize = 256 * 1024;
-/// Malformed bodies for each way to compress, at least.
+/// At least this many bodies must be refused for each codec.
 const MALFORMED: usize = 200;
-/// For windows and tables that each decoder begins with: an LZ4 frame may ask for blocks of 4 MiB.
+/// Extra memory for the windows and tables that each decoder begins with: an LZ4 frame may ask for blocks of 4 MiB.
 const BESIDES_BYTES: usize = 9 << 20;
 
 fn zlib(plain: &[u8]) -> Vec<u8> {
@@ -33,7 +32,7 @@ fn lz4(plain: &[u8]) -> Vec<u8> {
     encoder.finish().unwrap()
 }
 
-/// Cut, with bytes changed, with a piece repeated, with its beginning alone.
+/// Variants of a good body: truncated, with bytes changed, with a piece repeated, or with noise after its first bytes.
 fn malformed(good: &[u8], random: &mut Random) -> Vec<Vec<u8>> {
     let mut all: Vec<Vec<u8>> = (0..good.len()).map(|end| good[..end].to_vec()).collect();
     let any_byte = |random: &mut Random| random.below(256) as u8;

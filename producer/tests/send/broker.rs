@@ -1,4 +1,4 @@
-//! A broker in memory behind a real TCP port, on RocketMQ's wire; it misbehaves when told to.
+//! An in-memory broker that speaks RocketMQ's protocol on a real TCP port. It misbehaves when told to.
 
 use std::sync::Arc;
 
@@ -22,11 +22,11 @@ pub(crate) enum Mode {
     StoresAndAnswers(i32),
     /// Stores nothing and never answers.
     Hung,
-    /// Stores, and answers once it is told something else.
+    /// Stores, and answers only when the mode is changed.
     Slow,
     /// Stores, and closes the connection.
     Mute,
-    /// Stores, and answers 0 without the fields that belong to it.
+    /// Stores, and answers `SUCCESS` without the fields that belong to it.
     Bare,
 }
 
@@ -67,7 +67,7 @@ impl Broker {
         self.state.stored.lock().clone()
     }
 
-    /// Send requests seen, stored or not.
+    /// How many send requests have arrived, stored or not.
     pub(crate) fn seen(&self) -> usize {
         SENDS.into_iter().map(|code| self.requests(code).len()).sum()
     }
@@ -102,7 +102,7 @@ impl State {
             return match request.code {
                 _ if mode == Mode::Hung => Reply::Nothing,
                 request::GET_MAX_OFFSET => Reply::Now(RemotingCommand::response(0)),
-                // As a broker that knows producers by their sends only.
+                // It answers like a broker that knows producers only by their sends.
                 _ => Reply::Now(RemotingCommand::not_supported(request.code)),
             };
         }

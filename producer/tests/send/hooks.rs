@@ -1,4 +1,4 @@
-//! Hooks: called when and with what, and what their errors do.
+//! When hooks are called, with which arguments, and what their errors do.
 
 use std::sync::Arc;
 

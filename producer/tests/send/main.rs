@@ -50,7 +50,7 @@ async fn stage(brokers: usize, config: ProducerConfig) -> Stage {
     Stage { producer: producer_of(&names, config), names, brokers: started }
 }
 
-/// The same with one broker in each of these modes.
+/// Like [`stage`], with one broker in each of these modes.
 async fn stage_with(modes: &[Mode], config: ProducerConfig) -> Stage {
     let stage = stage(modes.len(), config).await;
     stage.brokers.iter().zip(modes).for_each(|(broker, mode)| broker.set(*mode));

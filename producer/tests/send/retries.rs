@@ -1,4 +1,4 @@
-//! Retries by mode, statuses, and brokers that are left alone for a while.
+//! Retries by mode, statuses, and brokers that are avoided for a while.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -47,7 +47,7 @@ async fn what_is_stored_less_safely_is_sent_again_only_if_wished() {
         assert_eq!((sent.status, sent.queue.broker_name.as_str()), (SendStatus::Ok, "b1"));
     }
     assert!(!stage.brokers[0].stored().is_empty(), "it was tried there first");
-    // Nothing better is to be had: it is stored all the same.
+    // When no broker stores the message safely, a send still succeeds with the less safe status.
     for second in [Mode::StoresAndAnswers(11), Mode::Answers(13), Mode::Answers(14)] {
         stage.brokers[1].set(second);
         let mut stored = 0;
@@ -130,8 +130,8 @@ async fn until_touched(stage: &Stage) -> Instant {
     }
 }
 
-/// Broker 0 has failed; it is left alone until `end`, and then used again. Answers how many sends
-/// went elsewhere meanwhile.
+/// Checks that broker 0, which has failed, is avoided until `end` and then used again. Returns how many sends went
+/// elsewhere meanwhile.
 async fn left_alone_until(stage: &Stage, end: Instant) -> usize {
     let seen = stage.brokers[0].seen();
     let mut sends = 0;
@@ -139,7 +139,7 @@ async fn left_alone_until(stage: &Stage, end: Instant) -> usize {
         stage.send("x").await.unwrap();
         sends += 1;
         let was_left_alone = stage.brokers[0].seen() == seen;
-        // Looked at in this order: what it may do after the end proves nothing.
+        // The time is read after the count, because the broker may rightly be used once `end` has passed.
         assert!(was_left_alone || Instant::now() >= end, "it was used after {sends} sends");
         sleep(Duration::from_millis(2)).await;
     }
@@ -155,7 +155,7 @@ async fn a_broker_that_failed_is_left_alone_for_a_while_and_used_again_after() {
         stage.brokers[0].set(mode);
         let begun = until_touched(&stage).await;
         stage.brokers[0].set(Mode::Up);
-        // It failed no earlier than that: a hung one when the attempt's time was up.
+        // The earliest time of the failure. A hung broker fails only when the attempt times out.
         let failed = if mode == Mode::Hung { begun + config().attempt_timeout } else { begun };
         let sends = left_alone_until(&stage, failed + OUT).await;
         assert!(sends >= 12, "{mode:?}: three rounds, or this shows nothing: {sends}");

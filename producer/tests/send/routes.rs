@@ -1,4 +1,4 @@
-//! Routes: found, kept up to date beside the sends, and kept when nobody can tell them.
+//! Routes are found, kept up to date in the background, and kept when no name replica answers.
 
 use std::time::{Duration, Instant};
 
@@ -29,7 +29,7 @@ async fn works_on_from_the_last_routes_when_no_name_replica_answers() {
             assert!(started.elapsed() < Duration::from_secs(1), "no send waits for a route");
         }
     }
-    // A topic never heard of cannot be found then, and says why.
+    // A new producer cannot get any route then, and its error says why.
     let short = ProducerConfig { send_timeout: Duration::from_millis(200), ..config() };
     let producer = producer_of(&stage.names, short);
     let error = producer.send(&message("x")).await.unwrap_err();

@@ -1,4 +1,4 @@
-//! The way of a message: what arrives, what is tried elsewhere, and how each ending is told.
+//! The path of a message: what arrives, what is retried elsewhere, and how each outcome is reported.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -69,7 +69,7 @@ async fn another_broker_is_tried_after_each_failure_that_calls_for_it() {
 #[tokio::test]
 async fn an_outcome_that_is_not_known_says_so_even_when_a_later_attempt_surely_failed() {
     for (first, second) in [(Mode::Hung, Mode::Answers(14)), (Mode::Mute, Mode::Answers(13))] {
-        // Whichever comes first: both orders end as unknown only if the first may have stored it.
+        // The brokers are tried in either order. A send is unknown exactly if it has tried `b0`, which may have stored it.
         let stage = stage_with(&[first, second], config()).await;
         let mut unknown = 0;
         for sent in join_all((0..8).map(|n| stage.send(n))).await {
