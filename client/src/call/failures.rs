@@ -15,13 +15,15 @@ pub(super) struct Failures {
     unknown: Option<Cause>,
     /// The reason of the last attempt that got no answer.
     silence: Option<String>,
+    /// The last answer with status 403.
+    denial: Option<String>,
 }
 
 impl Failures {
     /// No attempt has been made yet.
     pub(super) fn new() -> Self {
         let cause = Cause::Unreachable("the call's deadline is zero".to_owned());
-        Self { cause, unknown: None, silence: None }
+        Self { cause, unknown: None, silence: None, denial: None }
     }
 
     /// Adds a failed attempt. `maybe_done` says whether it was a write that may have been executed.
@@ -31,6 +33,10 @@ impl Failures {
         }
         if let Cause::Unreachable(why) | Cause::NoAnswer(why) = &cause {
             self.silence = Some(why.clone());
+        }
+        if matches!(&cause, Cause::Refused { problem, .. } if problem.status == StatusCode::FORBIDDEN)
+        {
+            self.denial = Some(cause.to_string());
         }
         if weight(&cause) >= weight(&self.cause) {
             self.cause = cause;
@@ -52,12 +58,17 @@ impl Failures {
 
     /// The error of a call that ends without an answer.
     pub(super) fn given_up(mut self) -> CallError {
-        if let (true, Some(why), Cause::Refused { problem, .. }) =
-            (self.is_final(), &self.silence, &mut self.cause)
-        {
-            let what = if problem.status == StatusCode::NOT_FOUND { "call" } else { "caller" };
-            let may_be = "may be known to a replica that did not answer";
-            problem.detail.push_str(&format!("; the {what} {may_be} ({why})"));
+        let is_final = self.is_final();
+        if let Cause::Refused { problem, .. } = &mut self.cause {
+            if is_final && let Some(why) = self.silence {
+                let what = if problem.status == StatusCode::NOT_FOUND { "call" } else { "caller" };
+                let may_be = "may be known to a replica that did not answer";
+                problem.detail.push_str(&format!("; the {what} {may_be} ({why})"));
+            } else if !is_final && let Some(denial) = self.denial {
+                problem
+                    .detail
+                    .push_str(&format!("; the caller may also lack the right ({denial})"));
+            }
         }
         self.unknown.map_or(CallError::Failed(self.cause), CallError::Unknown)
     }
@@ -86,9 +97,11 @@ fn weight(cause: &Cause) -> u8 {
             Some(_) if problem.status == StatusCode::UNAUTHORIZED => 3,
             // The token may be valid only here. A replica that knows the call and accepts the token explains more.
             Some("no-such-path") => 4,
+            // This replica knows the caller and the call, but it may lag behind, and not know a new right.
+            Some(_) if problem.status == StatusCode::FORBIDDEN => 5,
             // The refusal is final.
-            Some("refused" | "cluster-version") => 6,
-            Some(_) => 5,
+            Some("refused" | "cluster-version") => 7,
+            Some(_) => 6,
         },
     }
 }
@@ -136,6 +149,19 @@ mod tests {
             (vec![&other, &dead], &dead),
         ] {
             assert_eq!(given_up(&attempts), CallError::Failed(told.clone()));
+        }
+    }
+
+    #[test]
+    fn a_denial_ends_a_call_only_if_no_other_replica_may_admit_the_caller() {
+        let (denied, leader) = (refused(403, "denied"), refused(503, "no-leader"));
+        let (token, outdated) = (refused(401, "unauthorized"), refused(404, "no-such-path"));
+        for (other, status) in [(&leader, 503), (&token, 403), (&outdated, 403)] {
+            for attempts in [[&denied, other], [other, &denied]] {
+                let error = given_up(&attempts);
+                assert_eq!(error.status(), Some(status), "{attempts:?}");
+                assert_eq!(error.to_string().matches("(denied)").count(), 1, "{error}");
+            }
         }
     }
 
