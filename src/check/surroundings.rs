@@ -78,13 +78,6 @@ async fn of_replica(options: &namesrv::NamesrvArgs, found: &mut Verdict) {
             exact_duration(election)
         ));
     }
-    if options.timings.scan_interval > options.timings.lease_ttl {
-        found.warnings.push(format!(
-            "scan-interval: {} is longer than lease-ttl: a silent broker stays for up to two scans \
-             more",
-            exact_duration(options.timings.scan_interval)
-        ));
-    }
     let mut named: Vec<_> = options.peers.iter().map(|peer| ("peers", &*peer.address)).collect();
     named.extend(options.http_advertise.as_deref().map(|at| ("http-advertise", at)));
     named.extend(options.remoting_advertise.as_deref().map(|at| ("remoting-advertise", at)));

@@ -80,7 +80,9 @@ async fn everything_that_is_wrong_is_told_at_once_and_nothing_is_made() {
     run(never, &[]).await.exits(64, &["heartbeat-interval: expected"]);
     let checked = run(words.clone().chain(elsewhere).chain(["--peers=1=[::1]:1"]), &[]).await;
     checked.exits(0, &["takes no IPv6 connections", "call replica 1 at port 1,"]);
-    run(words.chain(elsewhere), &[]).await.exits(0, &["namesrv would start", "command line"]);
+    let checked = run(words.chain(elsewhere).chain(["--lease-ttl=3s"]), &[]).await;
+    checked.exits(0, &["namesrv would start", "command line"]);
+    assert!(!checked.stdout.contains("scan-interval: "), "short leases make scans more frequent");
 }
 
 #[tokio::test]
