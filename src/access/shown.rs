@@ -13,8 +13,10 @@ use crate::units::readable_duration;
 pub(super) fn status(status: &AccessStatus) -> String {
     let AccessStatus { mode, anonymous_reads, broker_key, credentials, problems } = status;
     let meaning = match mode {
-        AccessMode::Open => "everybody may do everything",
-        AccessMode::Observe => "everybody may do everything, and what is not allowed is listed",
+        AccessMode::Open => "everybody may read and change routes",
+        AccessMode::Observe => {
+            "everybody may read and change routes, and what is not allowed is listed"
+        }
         AccessMode::Enforced => "what is not allowed is refused",
     };
     let reads = if *anonymous_reads { "may read" } else { "may not read" };

@@ -24,7 +24,7 @@ pub enum AccessChoice {
     /// Half of the runs enforce it. The seed decides for each scenario separately, so that one seed tests both cases.
     #[default]
     BySeed,
-    /// Everybody may do everything.
+    /// Everybody may read and change routes.
     Open,
     /// Clients need credentials, and some of them have the wrong ones.
     Enforced,

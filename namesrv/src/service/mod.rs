@@ -137,7 +137,7 @@ impl NameService {
         members.filter(|id| *id != self.config.node_id).collect()
     }
 
-    /// Whether everybody may do everything, as with RocketMQ's own name server.
+    /// Whether everybody may read and change routes, as with RocketMQ's own name server.
     pub fn is_open(&self) -> bool {
         self.access.mode() == AccessMode::Open
     }
