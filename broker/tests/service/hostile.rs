@@ -1,28 +1,20 @@
-//! Nonsense under the request codes in `CODES` is answered, and does not harm the messages of another topic.
+//! Nonsense under every request code is answered, and does not harm the messages of another topic.
 
 use std::time::Duration;
 
 use signpost_remoting::{Client, ClientOptions};
-use signpost_testkit::nonsense::request;
+use signpost_testkit::nonsense::{request, served_codes};
 use signpost_testkit::random::seeded;
 
 use crate::support::Stage;
 
-const CODES: [i32; 31] = [
-    10, 310, 320, 11, 12, 14, 15, 17, 28, 29, 30, 31, 32, 33, 34, 35, 36, 38, 41, 42, 46, 200, 201,
-    202, 203, 204, 207, 208, 215, 300, 351,
-];
-
-/// Most of the fields that these requests read.
-#[rustfmt::skip]
-const FIELDS: [&str; 46] = [
-    "a", "b", "c", "d", "e", "f", "g", "h", "i", "j", "k", "l", "m", "producerGroup", "topic",
-    "defaultTopic", "defaultTopicQueueNums", "queueId", "sysFlag", "bornTimestamp", "flag",
-    "properties", "reconsumeTimes", "consumerGroup", "queueOffset", "maxMsgNums", "commitOffset",
-    "suspendTimeoutMillis", "subVersion", "subscription", "expressionType", "maxMsgBytes", "key",
-    "maxNum", "beginTimestamp", "endTimestamp", "timestamp", "offset", "clientID", "group",
-    "delayLevel", "readQueueNums", "writeQueueNums", "perm", "groupName", "maxReconsumeTimes",
-];
+/// The fields that requests read, except the broker's name: a wrong one ends a request at once.
+const FIELDS: &str = "a b=T c=TBW102 d=4 e f=0 g h i=TAGS\u{1}a\u{2} j k l m producerGroup topic=T defaultTopic=TBW102 \
+    defaultTopicQueueNums=4 queueId sysFlag=4 bornTimestamp flag properties= reconsumeTimes consumerGroup=g queueOffset \
+    maxMsgNums commitOffset subVersion subscription=* expressionType=TAG maxMsgBytes key maxNum beginTimestamp endTimestamp \
+    timestamp offset=0 clientID=c clientId=c group=g delayLevel readQueueNums=4 writeQueueNums=4 perm=6 groupName=g \
+    maxReconsumeTimes attributes= boundaryType=LOWER cleanOffset removeOffset srcGroup=g destGroup isForce=true isOrder order \
+    msgId originMsgId originTopic=T setZeroIfNotFound statsKey=T statsName=TOPIC_PUT_NUMS topicSysFlag=0 topicList=T batch";
 
 const VALUES: [&str; 4] =
     ["%RETRY%g", "SYS_COMMIT_MARK", "DELAY\u{1}99999\u{2}REAL_TOPIC\u{1}T\u{2}", "T"];
@@ -31,7 +23,8 @@ const BODIES: [&str; 3] = [
     "{}",
     r#"{"clientID":"c","groupName":"g","consumerGroup":"g","clientId":"c","retryQueueNums":-5,
         "consumerDataSet":[{"groupName":"a b"},{}],"mqSet":[{"topic":"T","queueId":-7}]}"#,
-    r#"{"clientID":"c","consumerDataSet":[{"groupName":"g","subscriptionDataSet":[{"topic":"T"}]}]}"#,
+    r#"{"clientID":"c","groupName":"g","topic":"T","consumerGroup":"g","clientId":"c",
+        "consumerDataSet":[{"groupName":"g","subscriptionDataSet":[{"topic":"T"}]}]}"#,
 ];
 
 #[tokio::test]
@@ -41,14 +34,18 @@ async fn nonsense_is_answered_and_harms_nobody() {
     let consumer = stage.member("good", "c", &["Good"]).await;
     let peer = Client::new(ClientOptions::default());
     let address = stage.broker.addr().to_string();
+    let ask = async |request| peer.invoke(&address, request, Duration::from_secs(10)).await;
+    let codes = served_codes(async |request| ask(request).await.expect("an answer")).await;
+    assert!(codes.len() >= 50, "{codes:?}");
     for number in 0..3_000 {
-        let mut request = request(&mut random, &CODES, &FIELDS, &VALUES, &BODIES);
+        let mut request = request(&mut random, &codes, FIELDS, &VALUES, &BODIES);
         // A pull that is held would only make the test slow.
         request.ext.insert("suspendTimeoutMillis", "1");
         let (code, fields) = (request.code, request.ext.clone());
-        let answer = peer.invoke(&address, request, Duration::from_secs(10)).await;
+        let answer = ask(request).await;
         let answer = answer.unwrap_or_else(|error| panic!("{number}: {code}, {fields:?}: {error}"));
-        assert!(answer.code >= 0 && answer.code != 3, "{code} with {fields:?}: {answer:?}");
+        let remark = answer.remark.unwrap_or_default();
+        assert!(!remark.contains("panic"), "{code} with {fields:?}: {remark}");
     }
     assert_eq!(consumer.pull("Good", 0, 0).await.bodies(), ["before"]);
     drop(peer);

@@ -1,6 +1,7 @@
 //! Unknown codes, bounds, load balancers and nonsense. The rest of the protocol is tested in `remoting/tests/connections`.
 
 use signpost_namesrv::config::NodeConfig;
+use signpost_namesrv::routes::command::RouteCommand;
 use signpost_remoting::{HeaderKind, RemotingCommand};
 use signpost_testkit::logs::listen;
 use signpost_testkit::random::seeded;
@@ -60,39 +61,40 @@ async fn a_connection_behind_a_load_balancer_is_served_and_its_client_known_if_t
     }
 }
 
-const CODES: [i32; 23] = [
-    100, 101, 102, 103, 104, 105, 106, 205, 206, 216, 217, 219, 224, 304, 311, 312, 313, 318, 319,
-    322, 327, 901, 904,
-];
+/// The fields that name server and controller read.
+const FIELDS: &str = "namespace key value brokerName=pair brokerAddr=pair-1:10911 clusterName=C brokerId \
+    haServerAddr=pair-1:10912 compressed=false bodyCrc32=0 heartbeatTimeoutMillis=60000 enableActingMaster topic \
+    acceptStandardJsonOnly cluster=C epoch maxOffset confirmOffset heartbeatTimeoutMills=60000 electionPriority \
+    __ZONE_NAME __ZONE_MODE appliedBrokerId=3 registerCheckCode=pair-3:10911;1 brokerAddress=pair-1:10911 \
+    masterBrokerId masterEpoch designateElect brokerControllerIdsToClean=3 isCleanLivingBroker";
 
-/// Every field that any of these calls reads.
-const FIELDS: &str = "namespace key value brokerName brokerAddr clusterName brokerId haServerAddr compressed \
-    bodyCrc32 heartbeatTimeoutMillis enableActingMaster topic acceptStandardJsonOnly cluster \
-    epoch maxOffset confirmOffset heartbeatTimeoutMills electionPriority __ZONE_NAME __ZONE_MODE";
-
-const BODIES: [&str; 2] = [
+const BODIES: [&str; 5] = [
     "{}",
     r#"{"queueDatas":[{"brokerName":null,"perm":1e99}],"topicConfigSerializeWrapper":7,
         "counter":"x","dataVersion":[]}"#,
+    r#"{"syncStateSet":[1,-1,9223372036854775807],"syncStateSetEpoch":2147483647}"#,
+    r#"{"syncStateSet":[1],"syncStateSetEpoch":2}"#,
+    r#"["pair",""]"#,
 ];
 
-/// Nonsense under every request code except the controller's is answered, leaves an existing route as it is, and puts no
-/// overlong name into the tables.
+/// Nonsense under every request code is answered, leaves an existing route as it is, and puts no overlong name into the tables.
 #[tokio::test]
 async fn nonsense_is_answered_and_harms_nobody() {
     let mut random = seeded();
-    let fields: Vec<&str> = FIELDS.split(' ').collect();
-    let replica = Replica::start().await;
+    // An expiry would close the connection on which the nonsense has registered a broker.
+    let replica = Replica::start_with(|config| config.timings.first_scan = 100 * DEADLINE).await;
     replica.master("good", &["T", "U"]);
+    replica.apply(RouteCommand::SetClusterVersion(2));
+    replica.log.add_pair(&replica.service, "pair", true);
     let before = replica.ask(look_up("T")).await;
     let mut peer = replica.dial().await;
+    let codes = nonsense::served_codes(async |request| peer.ask(request).await).await;
+    assert!(codes.len() >= 34, "{codes:?}");
     for _ in 0..3_000 {
-        let request =
-            nonsense::request(&mut random, &CODES, &fields, &["a", "127.0.0.1:10911"], &BODIES);
+        let request = nonsense::request(&mut random, &codes, FIELDS, &["a", "2", "a:1"], &BODIES);
         let (code, fields) = (request.code, request.ext.clone());
         let answer = peer.ask(request).await;
-        assert_ne!(answer.code, 3, "{code} is served");
-        assert!(answer.code >= 0, "{code} with {fields:?}: {answer:?}");
+        assert!(answer.code >= 0 && answer.code != 3, "{code} with {fields:?}: {answer:?}");
     }
     assert_eq!(replica.ask(look_up("T")).await.body, before.body);
     let view = replica.service.reads().view_unchecked();
