@@ -22,7 +22,7 @@ use crate::service::{AccessControl, DrainClocks, NameService, ServiceCounters, c
 use crate::topics::Topics;
 
 /// How many events of registrations, such as removals, are kept for a slow listener.
-const REMOVAL_EVENTS_MAX: usize = 16_384;
+const REGISTRATION_EVENTS_MAX: usize = 16_384;
 
 /// A name service that waits for its log. [`Assembly::new`] makes the machine that the log is opened with, and
 /// [`Assembly::start_on`] takes the opened log.
@@ -93,7 +93,7 @@ impl Assembly {
             proposals,
             alarms,
             access,
-            registrations: broadcast::Sender::new(REMOVAL_EVENTS_MAX),
+            registrations: broadcast::Sender::new(REGISTRATION_EVENTS_MAX),
             outgoing_limit: ConcurrencyLimit::new(limits.forwards_in_flight, "forwarded calls"),
             outgoing_vital_limit: ConcurrencyLimit::new(
                 limits.forwards_in_flight,

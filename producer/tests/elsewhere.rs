@@ -8,8 +8,7 @@ use serde_json::Value;
 use signpost_testkit::needs::{Need, skipped};
 
 /// What a project gets that asks for `signpost-mq`.
-const LIBRARIES: [&str; 4] =
-    ["signpost-client", "signpost-mq", "signpost-producer", "signpost-remoting"];
+const LIBRARIES: [&str; 6] = ["api", "client", "mq", "producer", "remoting", "tls"];
 
 fn workspace() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the workspace")
@@ -44,8 +43,8 @@ fn they_leave_the_choice_of_versions_to_the_project() {
     let output = cargo(workspace(), &["metadata", "--no-deps", "--format-version", "1"]);
     let metadata: Value = serde_json::from_slice(&output.stdout).expect("metadata");
     let packages = metadata["packages"].as_array().expect("packages");
-    for name in LIBRARIES {
-        let package = packages.iter().find(|package| package["name"] == name).expect(name);
+    for name in LIBRARIES.map(|name| format!("signpost-{name}")) {
+        let package = packages.iter().find(|package| package["name"] == name).expect(&name);
         let dependencies = package["dependencies"].as_array().expect("dependencies");
         // Another project does not resolve our dev-dependencies.
         for dependency in dependencies.iter().filter(|dependency| dependency["kind"] != "dev") {

@@ -34,7 +34,7 @@ impl ClusterInfoCache {
     /// Requests that arrive while an answer is written wait for it, which is faster than writing it again.
     fn answer(&self, tables: &RouteTables, is_legacy: bool) -> Bytes {
         let mut written = self.0.lock();
-        written.take_if(|written| !tables.has_only(&written.of));
+        written.take_if(|written| !tables.has_same_brokers(&written.of));
         let unwritten = || CachedAnswers { of: tables.known_brokers(), answers: [None, None] };
         let answer = &mut written.get_or_insert_with(unwritten).answers[usize::from(is_legacy)];
         answer.get_or_insert_with(|| write(tables, is_legacy).into()).clone()
@@ -73,6 +73,8 @@ pub(super) fn addresses_of(row: &BrokerRow) -> Table<i64, String> {
 
 #[cfg(test)]
 mod tests {
+    use std::mem::ManuallyDrop;
+
     use super::*;
     use crate::fake_log::{Scene, put_kv, registration};
     use crate::routes::command::RouteCommand;
@@ -80,8 +82,8 @@ mod tests {
     #[tokio::test]
     async fn it_is_written_once_for_each_change_of_brokers() {
         let (cache, scene) = (ClusterInfoCache::default(), Scene::new());
-        // The same memory means that the answer was not written again.
-        let ask = |is_legacy| cache.answer(&scene.tables(), is_legacy).as_ptr();
+        // The same memory means that the answer was not written again. Answers are leaked, so that no address is reused.
+        let ask = |is_legacy| ManuallyDrop::new(cache.answer(&scene.tables(), is_legacy)).as_ptr();
         let empty = ask(false);
         assert_eq!(ask(false), empty);
         scene.log.apply(RouteCommand::Register(registration("a", 1, &["T"])));

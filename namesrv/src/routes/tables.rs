@@ -247,7 +247,7 @@ impl RouteTables {
     }
 
     /// Whether the brokers are still the same as in `known`. It may return false after a change that was undone.
-    pub(crate) fn has_only(&self, known: &KnownBrokers) -> bool {
+    pub(crate) fn has_same_brokers(&self, known: &KnownBrokers) -> bool {
         self.brokers.ptr_eq(&known.brokers) && self.clusters.ptr_eq(&known.clusters)
     }
 }

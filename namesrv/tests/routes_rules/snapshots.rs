@@ -2,10 +2,11 @@
 
 use signpost_namesrv::routes::RouteTables;
 use signpost_namesrv::routes::command::*;
+use signpost_namesrv::routes::group::GroupChange;
 
 use crate::build::*;
 
-/// A log with rows in every table except those of drains and groups.
+/// A log with rows in every table.
 fn full() -> Log {
     let mut log = Log::default();
     let topics: Vec<String> = (0..2_000).map(|n| format!("topic-{n}")).collect();
@@ -20,6 +21,11 @@ fn full() -> Log {
     log.apply(unregistration(key("b", 1)));
     log.apply(put_kv("ORDER_TOPIC_CONFIG", "topic-9", "a:4"));
     log.apply(RouteCommand::SetClusterVersion(2));
+    let change = DrainChange::Begin { for_ms: 60_000, reason: "disk".into() };
+    log.apply(by(OPERATOR, RouteCommand::ChangeDrain { broker: "a".into(), change }));
+    let (cluster, change) =
+        ("C".into(), GroupChange::ClaimId { id: 1, check_code: "g:1;1".into() });
+    log.apply(by(OPERATOR, RouteCommand::ChangeGroup { cluster, name: "g".into(), change }));
     let (name, role) = ("broker-a".to_owned(), AccessRole::Broker);
     let brokers = vec!["C/*".parse().expect("a pattern")];
     log.change_access(AccessChange::PutCredential { name: name.clone(), role, brokers });
@@ -48,6 +54,9 @@ fn restored_tables_have_all_rows_but_forget_deletions() {
     assert_eq!(restored.recompute_digest(), log.tables.digest());
     assert_eq!(restored.access(), log.tables.access());
     assert_eq!(restored.access().mode(), AccessMode::Observe);
+    assert!(restored.group("g").is_some());
+    let route = restored.route("topic-1", false).expect("a route");
+    assert_eq!(route.queue_datas[0].perm, 4, "`a` is still drained");
     assert_eq!(log.tables.absent_modified("topic-7"), 5);
     assert_eq!((restored.absent_modified("topic-7"), restored.deletions_floor()), (50, 50));
     assert!(restored.take_changes().everything, "anything may have changed");

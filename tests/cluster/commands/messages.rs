@@ -37,7 +37,7 @@ async fn a_file_with_an_order_key_keeps_its_order_however_it_is_sent() {
         until_seen(topic, show, |shown| bodies(shown).len() == 3001).await;
     }
     // The command ends after its last batch, and not when the next one would be due.
-    cluster.produce_once("batch --batch 600 --count 600 --rate 1").await;
+    cluster.produce_once("batch --batch 2000 --count 2000 --rate 1").await;
 
     broker.kill();
     let line = "produce plain --order-key customer-7 --batch 2 --count 5 --send-timeout 300ms";
