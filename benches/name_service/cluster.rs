@@ -49,7 +49,7 @@ impl BesideArgs {
 }
 
 impl Cluster {
-    /// A new client of all replicas. It does not know the leader yet, and may write.
+    /// A new client of all replicas that may write. It has no connections yet, and does not know which replicas answer.
     pub(crate) fn writer(&self) -> Client {
         let client = self.client();
         client.set_token(TOKEN.map(Into::into));

@@ -99,7 +99,7 @@ pub(crate) async fn run(options: &NeighboursArgs) -> Result<()> {
     let all_wait = || until_seen("all clients wait", waiters, |seen| *seen == waiting as u64);
     all_wait().await;
 
-    // Not topic 0: all brokers share that one, and no real client looks up such a topic.
+    // Not topic 0: all brokers share that one, so its route is far larger than those that clients usually read.
     let read = request("GET", &format!("/v1/routes/{}", fixture::topic(1)), &[]);
     let local = request("GET", &fixture::route_path(1, "local"), &[]);
     let beat_path = format!("{}/heartbeat", fixture::path(STAYS));

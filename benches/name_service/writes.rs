@@ -1,4 +1,5 @@
-//! Writes that a quorum of three processes has on disk: compared with etcd's, and under full load for minutes.
+//! Compares writes with etcd's, and runs them under full load for minutes. A write is acknowledged when a quorum of
+//! the three processes has it on disk.
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -1,8 +1,8 @@
 //! Delayed messages: how they wait until they are due, and are then stored again in the topic that they were sent to.
 //!
 //! They wait in a topic of the broker's own, which has a queue for each delay level. A message carries the time at which
-//! it began to wait, by the broker's own clock (`clock.rs`). That clock misses the time that a reboot takes, so after a
-//! reboot a message waits at most its delay, counted from the broker's start. The wall clock is used only for messages
+//! it began to wait, by the broker's own clock (`clock.rs`). That clock misses the time that a reboot takes, so a message
+//! may be late, but it waits at most its delay, counted from the broker's start. The wall clock is used only for messages
 //! from before this broker last became its group's master, or from an earlier release.
 //!
 //! The progress of each level is on disk at most a second later. So a crash loses nothing, and the messages of the last

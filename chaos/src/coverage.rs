@@ -104,7 +104,7 @@ fn expiries(run: &Run) -> u64 {
     expired.map(|record| record.index).unique().count() as u64
 }
 
-/// The faults that hit the leader, each with the time until the next write went through.
+/// The faults that take leadership away from the leader, each with the time until the next write went through.
 pub(crate) fn failovers(faults: &[FaultRecord], operations: &[Operation]) -> Vec<Failover> {
     use Kind::{
         DeafLeader, KillLeader, MinorityLeader, MuteLeader, PauseLeader, RegisterStorm, Split,

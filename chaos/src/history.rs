@@ -12,7 +12,7 @@ use signpost_raft::machine::{Index, NodeId, Term};
 
 use crate::messages::events::Place;
 
-/// Clients from this number up to `FIRST_OF_STORMS` are intruders: enforced access control must refuse them.
+/// Clients from this number up to `FIRST_OF_STORMS` are intruders: enforced access control must refuse their writes.
 pub(crate) const FIRST_INTRUDER: u64 = 5_000_000;
 /// The first client number of storms. All other clients have lower ones, because a run may have any number of storms.
 pub(crate) const FIRST_OF_STORMS: u64 = 6_000_000;
@@ -225,7 +225,7 @@ impl Operation {
         matches!(self.call, Call::Send(_))
     }
 
-    /// Whether its client is an intruder, who has no permission for this call.
+    /// Whether its client is an intruder, who has no permission for its writes.
     pub fn is_by_intruder(&self) -> bool {
         (FIRST_INTRUDER..FIRST_OF_STORMS).contains(&self.client)
     }

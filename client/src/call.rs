@@ -8,7 +8,7 @@
 //! | 503, 421, 429 of a proxy | next replica | next replica | **unknown** |
 //! | 401, 403 of a replica to a token or certificate | each replica once | each replica once | each replica once |
 //! | 404 of a replica whose release lacks the call | each replica once | each replica once | each replica once |
-//! | 503 `refused` about access control, a drain, a group, or a node that is no member | failed | failed | failed |
+//! | 503 `refused` about access control, an upgrade, a drain, a group, or a non-member | failed | failed | failed |
 //! | other 4xx | failed | failed | failed |
 //!
 //! Answers of replicas have the header `Signpost-Index`. A proxy (Envoy) also answers 503 when the connection to the

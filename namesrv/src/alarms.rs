@@ -98,7 +98,7 @@ impl Alarms {
         self.raised.lock().contains_key(kind)
     }
 
-    /// What is wrong with this replica alone. Operators are shown the leader's alarms, which do not include these problems.
+    /// What is wrong with this replica alone. Operators are shown the leader's alarms, which lack a follower's problems.
     pub(crate) fn own_problems(&self) -> Vec<String> {
         let raised = self.raised.lock();
         let detail = |kind: &str| raised.get(kind).map(|(_, detail)| detail.clone());

@@ -20,7 +20,7 @@ use crate::faults::{Detector, FaultTable};
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a broker may take to unregister the producer. A program that closes the producer waits for this.
 const UNREGISTER_TIMEOUT: Duration = Duration::from_secs(1);
-/// How many brokers get a heartbeat at the same time.
+/// How many heartbeats, or requests to unregister, are under way at the same time.
 const CONCURRENCY: usize = 64;
 
 impl Brokers {

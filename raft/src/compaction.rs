@@ -1,5 +1,5 @@
 //! Makes snapshots, and limits the bytes of the log. Openraft makes a snapshot after a certain number of entries, and
-//! keeps some of the entries that it covers. Entries may be large, so the bytes need a limit of their own.
+//! keeps some of the entries that the snapshot covers. Entries may be large, so the bytes need a limit of their own.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -230,8 +230,8 @@ async fn knows_of_removal(
 pub(crate) const NOT_A_MEMBER: &str =
     "this replica is not a member: its addition is not committed yet, or it was removed";
 
-/// Whether this replica was removed, given that the leader's membership at this index lacks it. An earlier membership must
-/// contain the replica, because the leader gives the same answer to a new replica whose addition is not committed yet.
+/// Whether this replica was removed, given that the leader's membership at this index lacks it. That proves a removal only
+/// if an earlier membership contains the replica: a new replica whose addition is not committed yet is missing there too.
 pub(crate) fn was_removed_by(core: &Core, membership_index: Index) -> bool {
     let status = core.status.borrow();
     let was_member = status.includes(core.node_id()) && membership_index > status.membership_index;

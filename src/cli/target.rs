@@ -157,7 +157,7 @@ impl Target {
         self.client()
     }
 
-    /// A prober, which asks one replica at a time.
+    /// A prober, which sends each request only to the replica that the caller names.
     pub(crate) fn prober(&self) -> Result<Prober, Failure> {
         let dialer = self.access.dialer(&self.replicas())?;
         // The client warns of a token that cannot be read.

@@ -19,8 +19,8 @@ const TOGETHER_BYTES_MAX: usize = 256 << 10;
 /// The pause before a send is retried after a transient failure.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Sends one request, and retries it after transient failures until the send timeout. Without a `queue`, the order key
-/// chooses one.
+/// Sends one request. After a transient failure it retries until the send timeout, but only if the messages are surely
+/// not stored. Without a `queue`, the order key chooses one.
 pub(super) async fn send(
     producer: &Producer,
     config: &ProducerConfig,

@@ -7,7 +7,7 @@ use signpost_tls::TlsKeys;
 
 use crate::units::utc_time;
 
-/// How long before a certificate expires the warning is given.
+/// The warning begins this long before a certificate expires.
 const NOTICE: Duration = Duration::from_secs(30 * 24 * 3600);
 
 /// How often the certificates are checked. Changed files are reloaded about as often.

@@ -65,7 +65,7 @@ fn share_of(connections: usize, wanted: u64, limit: u64) -> usize {
     if wanted <= available {
         return connections;
     }
-    // Both factors are below 2^34 here.
+    // The product cannot overflow: the kernel keeps `available` below 2^31, and `connections` fits 32 bits.
     (connections as u64 * available / wanted).max(1) as usize
 }
 

@@ -32,7 +32,7 @@ async fn scripted_brokers_while_one_replica_is_down() {
 }
 
 async fn scripted_rows(one_dies: bool) {
-    // The leader checks leases more often than this interval, because some leases are shorter than the default.
+    // The leader must scan more often than this option says: it limits the pause to 800 ms, and less for short leases.
     let cluster = Cluster::start(Settings::default().scan_every(TTL)).await;
     let name_servers = cluster.name_servers();
     let proxy = Proxy::start(&name_servers).await;
@@ -104,7 +104,7 @@ async fn embedded_brokers_while_one_replica_is_down() {
 }
 
 async fn embedded_rows(one_dies: bool) {
-    // Half of the brokers leave, so one more that renews late would trigger the mass-expiry brake.
+    // Half of the brokers are killed or frozen, so one more that renews late would trigger the mass-expiry brake.
     let settings = Settings::ttl(EMBEDDED_TTL).option("brake-share", "1.0");
     let mut cluster = Cluster::start(settings).await;
     let proxy = Proxy::start(&cluster.http_servers()).await;

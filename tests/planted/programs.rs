@@ -28,7 +28,7 @@ pub(crate) struct TestRun {
 }
 
 impl Programs {
-    /// Builds these test targets with the same cargo options as this one. Usually they are up to date.
+    /// Builds these test targets with `cargo test --workspace --locked`. Usually they are up to date.
     ///
     /// # Panics
     /// When that fails.

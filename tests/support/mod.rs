@@ -4,6 +4,7 @@
 //! | module | holds |
 //! | --- | --- |
 //! | [`cluster`] | replicas of the name service for one test, and what they must not do; [`waits`] waits for them |
+//! | [`settings`] | how the replicas of a test are set up |
 //! | [`brokers`] | registrations, made by hand and kept alive |
 //! | [`scripted`] | brokers that speak as stock ones do |
 //! | [`group`] | embedded brokers as the members of a group |

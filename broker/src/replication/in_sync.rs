@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// After the name cluster has refused to add a slave to the set, the master waits this long before it asks again.
+/// If a request to add a slave to the set was certainly not applied, the master does not ask for that slave for this long.
 const PAUSE_AFTER_REFUSAL: Duration = Duration::from_millis(500);
 
 /// The options of a master.

@@ -37,7 +37,8 @@ impl Service {
         self.share(|| TableChange::Group(name.to_owned(), self.groups.get(name)))
     }
 
-    /// A retry waits outside its topic, and the next master drops the retry unless the topic comes before it in the log.
+    /// Writes a new retry topic into the log. A retry first waits as a delayed message, outside that topic, and the next
+    /// master drops the retry unless the topic comes before it in the log.
     pub(crate) async fn share_topic_if_new(&self, name: &str) {
         if self.replication.is_some() && !self.topics.is_acknowledged(name).await {
             drop(self.share_topic(name));

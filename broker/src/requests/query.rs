@@ -51,7 +51,7 @@ impl Service {
         Ok(first.is_none_or(|at| self.reader.stats().log_end.saturating_sub(at) <= YOUNG_BYTES))
     }
 
-    /// UPDATE_CONSUMER_OFFSET (15). It is answered once the offset is on disk. A one-way request does not wait for that.
+    /// UPDATE_CONSUMER_OFFSET (15). It is answered once the offset is on disk. A one-way request's offset is written soon.
     pub(super) async fn update_consumer_offset(
         self: Arc<Self>,
         request: RemotingCommand,

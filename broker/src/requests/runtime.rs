@@ -67,7 +67,7 @@ impl Service {
             ("startAcceptSendRequestTimeStamp", metrics.started_ms.to_string()),
             ("commitLogMinOffset", stats.log_start.to_string()),
             ("commitLogMaxOffset", stats.log_end.to_string()),
-            // A message can be read before it is acknowledged or counted here, so dispatching never lags.
+            // A message is in its queue before it is acknowledged or counted here, so dispatching never lags.
             ("dispatchBehindBytes", zero()),
             ("dispatchMaxBuffer", zero()),
             // There is no pool of buffers beside the log.

@@ -122,8 +122,8 @@ impl Service {
         Ok(done())
     }
 
-    /// DELETE_TOPIC_IN_BROKER (215). The deletion is reported to the name cluster. The messages are gone, and groups start
-    /// from the beginning in a topic that is created under that name later.
+    /// DELETE_TOPIC_IN_BROKER (215). The deletion is reported to the name cluster. The messages and the groups' offsets are
+    /// removed, so a topic that is created under that name later inherits neither.
     pub(super) async fn delete_topic(self: Arc<Self>, request: RemotingCommand) -> Answer {
         let name = TopicHeader::from_ext(&request.ext)?.topic;
         let position = LogPosition::of(&request.ext)?;

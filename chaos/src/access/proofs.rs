@@ -46,7 +46,7 @@ pub enum ClientProof {
 }
 
 impl ClientProof {
-    /// The proofs that intruders present. None of them permits what an intruder tries.
+    /// The proofs that intruders present. None of them permits the writes that an intruder tries.
     pub const OF_INTRUDERS: [ClientProof; 3] =
         [ClientProof::OtherBroker, ClientProof::Unknown, ClientProof::Removed];
 

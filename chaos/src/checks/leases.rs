@@ -173,7 +173,7 @@ fn caller(operation: &Operation) -> Option<&BrokerKey> {
     }
 }
 
-/// Whether the call can no longer renew a lease after the registration with this claim and epoch, however late it comes.
+/// Whether the call, however late it arrives, can renew no lease once this registration (claim, epoch) is acknowledged.
 fn is_superseded(call: &Operation, (claim, epoch): (Claim, Index)) -> bool {
     match &call.call {
         Call::Heartbeat(beat) => beat.epoch < epoch,

@@ -101,7 +101,7 @@ kinds! {
     Shrink in Members, Members, 500 .. 1500;
     /// A follower is away until the log that it lacks is gone, and needs a snapshot.
     Starve in Snapshot, Cluster, 200 .. 500;
-    /// Like `Starve`, but for much longer, so that brokers crash meanwhile.
+    /// Like `Starve`, but for much longer, so that other faults can crash brokers meanwhile.
     LongAway in Snapshot, Cluster, 7000 .. 10000;
     /// A replica starts again on a monotonic clock that has jumped ahead by hours.
     ClockJump in Clock, Cluster, 100 .. 400;

@@ -19,7 +19,7 @@ const OF_NAME_MAX: usize = 128;
 const STOPPING_FOR: Duration = Duration::from_secs(30);
 /// A broker that is not a member is forgotten when it has been silent for this long. No time-out is longer.
 const KEPT_FOR: Duration = Duration::from_secs(600);
-/// How long later heartbeats reuse the result of the check that an address may be dialled.
+/// Once a check has found that an address may be dialled, further heartbeats skip that check for this long.
 const CHECK_HOLDS_FOR: Duration = Duration::from_secs(30);
 
 /// What a broker says in a heartbeat.
@@ -120,7 +120,8 @@ struct Entry {
     at: Duration,
     /// When a heartbeat was last checked in full.
     checked_at: Duration,
-    /// The connection of the last heartbeat, and the time of its first one. The end of an earlier connection is ignored.
+    /// The connection of the last heartbeat, and since when it has carried heartbeats. The end of an earlier connection
+    /// is ignored.
     connection: Option<(u64, Duration)>,
     unregistered_at: Option<Duration>,
     /// The log index at which that connection last passed the access check for this broker.

@@ -224,7 +224,7 @@ impl LockedTopic<'_> {
         names.into_iter().cloned().zip(reaches).collect()
     }
 
-    /// Sends all brokers their changes at once, and removes the confirmed ones from `todos`. Returns why others are left.
+    /// Calls the brokers in `todos` concurrently, and clears the changes that they confirm. Returns why changes are left.
     async fn tell_brokers(&self, todos: &mut Todos, reaches: &Reaches) -> Reasons {
         let telling = todos.iter_mut().map(|(name, todo)| async move {
             Some((name.clone(), self.tell_broker(name, todo, &reaches[name]).await.err()?))

@@ -47,7 +47,7 @@ async fn what_is_stored_less_safely_is_sent_again_only_if_wished() {
         assert_eq!((sent.status, sent.queue.broker_name.as_str()), (SendStatus::Ok, "b1"));
     }
     assert!(!stage.brokers[0].stored().is_empty(), "it was tried there first");
-    // When no broker stores the message safely, a send still succeeds with the less safe status.
+    // A send that `b0` has stored less safely still succeeds when `b1` does no better.
     for second in [Mode::StoresAndAnswers(11), Mode::Answers(13), Mode::Answers(14)] {
         stage.brokers[1].set(second);
         let mut stored = 0;

@@ -95,7 +95,7 @@ fn enum_name(names: &'static str) -> impl Fn(&RawValue, &Allowance) -> serde_jso
 /// Reads the hashes of tags, which Go writes as texts.
 fn hash_codes(value: &RawValue, allowance: &Allowance) -> serde_json::Result<Vec<i32>> {
     let codes = list(TAGS_MAX, i32::read)(value, allowance)?;
-    // This happens in place and takes no memory.
+    // The copy is half as large as the list, which is freed at once.
     Ok(codes.into_iter().flatten().collect())
 }
 

@@ -78,7 +78,8 @@ impl Model {
         self.shares.entry(place.clone()).or_default()
     }
 
-    /// The events that a broker may get if it learns of this one late. Unnamed fields were filled in at the change.
+    /// The events that a broker may get if it learns of this one late. The fields that a change does not name were
+    /// filled in when the change was made.
     pub(crate) fn as_told_later(&self, place: &Place, event: Event) -> Vec<Event> {
         let (Event::Put(_), Some(share)) = (event, self.shares.get(place)) else {
             return vec![event];

@@ -1,4 +1,4 @@
-//! Power cuts at every write, sync, creation and removal, on a disk that tears what was not synced. They hit
+//! Power cuts at every write, sync, creation, replacement and removal, on a disk that tears what was not synced. They hit
 //! the log, the queues, the index, the checkpoint, a topic's deletion, and the removal of old segments.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::disk::Table;
 
 /// What happens at a crash to the writes that were not synchronised. The first three kinds keep the contract of
-/// [`Disk`]. `Torn` breaks it in a way that checksums must detect, and `Reordered` breaks the order of writes.
+/// `Disk`. `Torn` breaks it in a way that checksums must detect, and `Reordered` breaks the order of writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Loss {
     /// All are lost.

@@ -57,7 +57,7 @@ impl Game {
     }
 
     async fn kill(&mut self, group: usize, at: usize) {
-        // Make the last answer a success: after an error, a closed connection would not remove its broker.
+        // Make the last answer a success: a connection that ends after an error does not count as closed by its broker.
         self.say(group, at, self.groups[group].request_of(at, BROKER_HEARTBEAT)).await;
         self.left(group, at);
         self.gone(group, at).await;

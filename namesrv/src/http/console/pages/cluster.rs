@@ -112,7 +112,7 @@ fn problems(
     problems
 }
 
-/// How many log entries this replica is behind the replica that has applied the most.
+/// How many log entries the replica of `state` is behind the replica that has applied the most.
 fn lag(state: &ReplicaState, states: &States) -> u64 {
     let furthest = states.iter().flatten().map(|other| other.applied).max();
     furthest.unwrap_or(0).saturating_sub(state.applied)
