@@ -28,22 +28,22 @@ const AUTHORITY_DAYS: u32 = 3650;
 /// The largest certificate or key file that is read.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// Makes certificates and keys for a cluster of one's own
+/// Makes certificates and keys for your own cluster
 ///
-/// `init` makes an authority. With it the other commands make a directory each: copy that to the host
-/// of the replica, broker or client, and name it there in --tls-dir. Files that exist are never
-/// overwritten. Nothing is sent anywhere.
+/// `init` makes a certificate authority. Each other command uses it to make a directory: copy that to
+/// the host of the replica, broker or client, and name it there in --tls-dir. Files that exist are
+/// never overwritten. Nothing is sent anywhere.
 #[derive(Debug, Subcommand)]
 pub(crate) enum CertsAction {
-    /// Makes the authority, and the key with which replicas encrypt the secrets of others
+    /// Makes the certificate authority, and the key with which replicas encrypt the signing keys that they store
     Init {
-        /// Directory for them. Whoever can read it can pass for any replica: keep it off the hosts of
-        /// the cluster
+        /// Directory for the authority and the key. Whoever can read it can impersonate any replica:
+        /// keep it off the hosts of the cluster
         dir: PathBuf,
     },
     /// Makes the certificate of a replica
     Replica {
-        /// Its number, as in --node-id
+        /// The replica's number, as in --node-id
         #[arg(value_parser = clap::value_parser!(u64).range(1..))]
         id: u64,
         #[command(flatten)]
@@ -51,7 +51,7 @@ pub(crate) enum CertsAction {
         #[command(flatten)]
         issue: Issue,
     },
-    /// Makes the certificate of a broker, RocketMQ's own ones included
+    /// Makes the certificate of a broker, embedded or stock
     Broker {
         /// Its name
         name: String,
@@ -72,7 +72,7 @@ pub(crate) enum CertsAction {
 /// Where others reach a server.
 #[derive(Debug, Args)]
 pub(crate) struct Hosts {
-    /// Names and IP addresses under which others reach it
+    /// Host names and IP addresses under which others reach this server
     #[arg(long = "host", value_name = "HOST,…", value_delimiter = ',', required = true)]
     pub(crate) hosts: Vec<String>,
 }

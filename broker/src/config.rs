@@ -30,7 +30,7 @@ const MESSAGE_OVERHEAD_BYTES: u64 = 64 * 1024;
 pub enum FlushMode {
     /// Once it is on disk
     Sync,
-    /// Once the system has it
+    /// Once the operating system has it, before it is synced to disk
     Async,
 }
 
@@ -46,30 +46,30 @@ pub enum ReplicateMode {
 /// Configuration of a broker.
 #[derive(Debug, Clone, PartialEq, Parser)]
 pub struct BrokerConfig {
-    /// Replicas of the name cluster; any of them will do, and none need be up
+    /// HTTP addresses of replicas of the name cluster; one is enough, and the broker starts even if none is up
     #[arg(long, value_name = "URL,…", value_delimiter = ',', required = true)]
     pub namesrv: Vec<String>,
     /// The RocketMQ cluster that this broker belongs to
     #[arg(long, value_name = "NAME", default_value = "DefaultCluster")]
     pub cluster: String,
-    /// Its name
+    /// The broker name
     #[arg(long, value_name = "NAME")]
     pub name: String,
-    /// Its id: 0, the master; with --replicate the name cluster gives the ids
+    /// The broker id, which must be 0 (the master); with --replicate the name cluster assigns the ids
     #[arg(long, value_name = "N", default_value = "0")]
     pub id: u64,
     /// Where to serve clients
     #[arg(long, value_name = "HOST:PORT", default_value = "0.0.0.0:10911",
           value_parser = parse_host_port)]
     pub listen: String,
-    /// Where clients reach it [default: --listen; if that is every address of the machine, the one
-    /// that its way to the name cluster begins at]
+    /// Where clients reach this broker [default: --listen; if its host is a wildcard, the local IP
+    /// address from which this machine reaches the name cluster]
     #[arg(long, value_name = "HOST:PORT", value_parser = parse_host_port)]
     pub advertise: Option<String>,
-    /// Directory of this broker alone: messages, topics, groups, offsets, incarnation
+    /// Directory that only this broker uses, for messages, topics, groups, offsets and its incarnation number
     #[arg(long, value_name = "DIR")]
     pub data_dir: PathBuf,
-    /// How long it lives without a heartbeat [default: the name cluster's]
+    /// How long this broker stays registered without a heartbeat [default: the name cluster's --lease-ttl]
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     pub lease_ttl: Option<Duration>,
     /// Take this name and id over from a live broker at another address
@@ -79,17 +79,17 @@ pub struct BrokerConfig {
     /// and take over when it dies [default: no copies]
     #[arg(long, value_name = "WHEN", value_enum)]
     pub replicate: Option<ReplicateMode>,
-    /// With --replicate: sends are refused while fewer members are in sync, the master included
+    /// With --replicate: refuse sends while fewer than this many members are in sync, the master included
     #[arg(long, value_name = "N", default_value = "1", value_parser = count(1..))]
     pub min_in_sync: usize,
-    /// With --replicate: a slave that is behind for longer is taken out of the in-sync set
+    /// With --replicate: a slave that lags for longer than this is removed from the in-sync set
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "3s")]
     pub slave_lag_max: Duration,
     /// With --replicate: where to serve slaves [default: --listen, with the next port]
     #[arg(long, value_name = "HOST:PORT", value_parser = parse_host_port)]
     pub ha_listen: Option<String>,
-    /// With --replicate: where slaves reach it [default: the host of --advertise, the port of --ha-listen.
-    /// If --listen is an advertised IP address, and --ha-listen is no wildcard: --ha-listen]
+    /// With --replicate: where slaves reach this broker [default: the host of --advertise and the port of --ha-listen;
+    /// but --ha-listen itself if it is no wildcard, and --listen has an IP address and is the advertised address]
     #[arg(long, value_name = "HOST:PORT", value_parser = parse_host_port)]
     pub ha_advertise: Option<String>,
     /// With --replicate: also serve the list of topics two ports below --listen, where Apache RocketMQ's
@@ -100,24 +100,24 @@ pub struct BrokerConfig {
     /// (RocketMQ's slaveReadEnable)
     #[arg(long, switch = false)]
     pub slave_reads: bool,
-    /// With --slave-reads: a consumer is far behind if more bytes of the log follow its next message
-    /// [default: 40% of the memory]
+    /// With --slave-reads: a consumer is far behind if its next message is more than this many bytes
+    /// from the end of the log [default: 40% of the memory]
     #[arg(long, value_name = "BYTES", value_parser = parse_bytes::<u64>)]
     pub slave_reads_behind: Option<u64>,
-    /// Serve alone with the data of a group's member, after `signpost groups clean`
+    /// Run as a single broker on the data of a former group member; run `signpost groups clean` first
     #[arg(long, switch = false)]
     pub leave_group: bool,
     /// Create topics with their first message
     #[arg(long, switch = true)]
     pub auto_create_topics: bool,
-    /// Queues that a topic created so gets at most
+    /// The maximum number of queues of an automatically created topic
     #[arg(long, value_name = "N", default_value = "4",
           value_parser = clap::value_parser!(u32).range(1..=1024))]
     pub default_topic_queues: u32,
     /// The maximum number of topics; a value above 200,000 counts as 200,000
     #[arg(long, value_name = "N", default_value = "10000", value_parser = count(16..))]
     pub topics_max: usize,
-    /// Consumer groups at most; beyond it none is made
+    /// The maximum number of consumer groups; no further ones are created
     #[arg(long, value_name = "N", default_value = "10000", value_parser = count(1..))]
     pub groups_max: usize,
     /// Delays of the delay levels from 1 on (RocketMQ's messageDelayLevel); retries use them from
@@ -128,24 +128,25 @@ pub struct BrokerConfig {
     /// Largest body of a message, 8MiB at most
     #[arg(long, value_name = "BYTES", default_value = "4MiB", value_parser = parse_bytes::<u64>)]
     pub message_size_max: u64,
-    /// Bytes of messages that wait to be stored, and as many that wait for their topic; beyond it sends are answered SYSTEM_BUSY
+    /// The maximum bytes of messages that wait to be stored. Messages that wait for their topic have a
+    /// separate limit of the same size. Beyond either limit, sends are answered SYSTEM_BUSY
     #[arg(long, value_name = "BYTES", default_value = "64MiB", value_parser = parse_bytes::<usize>)]
     pub pending_max: usize,
-    /// Reads of messages at once
+    /// The maximum number of message reads that run at the same time
     #[arg(long, value_name = "N", default_value = "64",
           value_parser = clap::value_parser!(u32).range(1..=1024))]
     pub reads_at_once: u32,
-    /// Reads at once and waiting for their turn; beyond it they are answered SYSTEM_BUSY
+    /// The maximum number of reads, running and queued together; further ones are answered SYSTEM_BUSY
     #[arg(long, value_name = "N", default_value = "10000", value_parser = count(1..))]
     pub reads_max: usize,
-    /// Pulls that wait for messages; beyond it they are told to come back soon (FLOW_CONTROL)
+    /// The maximum number of pulls that wait for messages; further ones are told to retry soon (FLOW_CONTROL)
     #[arg(long, value_name = "N", default_value = "100000", value_parser = count(1..))]
     pub held_pulls_max: usize,
-    /// Connections at once; further ones wait
+    /// The maximum number of connections; further ones wait
     #[arg(long, value_name = "N", default_value = "10000", value_parser = count(1..))]
     pub connections_max: usize,
-    /// Requests of one connection being answered at once, held pulls among them (three quarters
-    /// of it at most); further ones are not read yet
+    /// The maximum number of requests in progress on one connection; further ones wait unread. Pulls
+    /// that wait for messages count too, and may use at most three quarters of this number
     #[arg(long, value_name = "N", default_value = "4096", value_parser = count(4..))]
     pub in_flight_max: usize,
     /// Where to serve metrics for Prometheus, under /metrics, over HTTP [default: nowhere]
@@ -154,19 +155,19 @@ pub struct BrokerConfig {
     /// Size of each new file of the message log, 1GiB at most
     #[arg(long, value_name = "BYTES", default_value = "1GiB", value_parser = parse_bytes::<u64>)]
     pub segment_size: u64,
-    /// When a send is acknowledged: once it is on disk, or once the system has it
+    /// When a send is acknowledged
     #[arg(long, value_name = "WHEN", value_enum, default_value = "sync")]
     pub flush: FlushMode,
-    /// With --flush async: how often the log is synced; a power cut may take what came since
+    /// With --flush async: how often the log is synced; a power cut may lose what was written since the last sync
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "500ms")]
     pub flush_interval: Duration,
-    /// How often queues and index are made durable; a start replays about as much of the log
+    /// How often queues and index are synced to disk; a start replays the log that was written since the last time
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "5s")]
     pub checkpoint_interval: Duration,
-    /// How long messages stay at least; then they go, a whole file of the log at a time
+    /// How long messages are kept at least; then they are deleted, a whole log file at a time
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "72h")]
     pub retention: Duration,
-    /// With more than this share of the disk used, the oldest files of the log go whatever their age
+    /// With more than this share of the disk used, the oldest log files are deleted, whatever their age
     #[arg(long, value_name = "SHARE", default_value = "0.85")]
     pub disk_clean_above: f64,
     /// With more than this share of the disk used, sends are answered SERVICE_NOT_AVAILABLE

@@ -278,23 +278,23 @@ fn metrics_of(service: &Service) -> Result<String, Refused> {
     let labels = labels.into_iter().map(|(name, value)| (name.into(), value.to_owned().into()));
     let registry = &mut Registry::with_prefix_and_labels("rocketmq", labels);
     registry.register("messages_in", "Messages stored", stored.family(Unit::Messages));
-    registry.register("throughput_in", "Bytes of their bodies", stored.family(Unit::Bytes));
-    registry.register("messages_out", "Messages handed out", pulled.family(Unit::Messages));
-    registry.register("throughput_out", "Bytes of their records", pulled.family(Unit::Bytes));
-    let help = "Messages that a group could not consume";
+    registry.register("throughput_in", "Body bytes stored", stored.family(Unit::Bytes));
+    registry.register("messages_out", "Messages delivered", pulled.family(Unit::Messages));
+    registry.register("throughput_out", "Record bytes delivered", pulled.family(Unit::Bytes));
+    let help = "Messages that were moved to a group's dead-letter queue";
     registry.register("send_to_dlq_messages", help, dead_letters.family(Unit::Messages));
     let help = "Messages that a group has yet to consume";
     registry.register("consumer_lag_messages", help, lag);
-    let help = "Requests inside or waiting for their turn; held pulls";
+    let help = "pull: reads that run or are queued; held_pull: pulls that wait for messages";
     registry.register("processor_watermark", help, watermark);
     registry.register("consumer_connections", "Members of a group", members);
     service.register_replication(registry);
     for (name, help, value) in [
         ("producer_connections", "Producers", producers as i64),
-        ("broker_permission", "4 read, 2 write", permission),
+        ("broker_permission", "6: read and write; 4: read only", permission),
         (
             "broker_registered",
-            "1 while it holds a lease",
+            "1 while this broker holds a lease",
             service.name_cluster.holds_lease().into(),
         ),
         ("topic_number", "Topics", service.topics.table().topics.len() as i64),
@@ -309,7 +309,7 @@ fn metrics_of(service: &Service) -> Result<String, Refused> {
         ("storage_message_reserve_time", "Age of the oldest message, in ms", oldest_ms),
         (
             "storage_unreadable_messages",
-            "Messages passed over since the start because they cannot be read",
+            "Messages skipped since the start because they cannot be read",
             stats.unreadable as i64,
         ),
     ] {

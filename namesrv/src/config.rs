@@ -42,10 +42,10 @@ pub struct RemotingConfig {
     /// `host:port` at which stock programs reach this replica; None: they cannot.
     #[arg(skip)]
     pub advertise: Option<String>,
-    /// How stock programs' reads are answered
+    /// How reads on --remoting-addr (by stock brokers, clients and tools) are answered
     #[arg(long = "remoting-reads", value_enum, default_value = "fallback", value_name = "HOW")]
     pub reads: RemotingReads,
-    /// How long such a read waits for a quorum before it falls back to this replica's tables
+    /// How long a read on --remoting-addr waits for a quorum before it falls back or fails (see --remoting-reads)
     #[arg(long = "remoting-read-patience", value_name = "DURATION", default_value = "300ms",
           value_parser = parse_duration)]
     pub read_patience: Duration,
@@ -53,38 +53,38 @@ pub struct RemotingConfig {
     /// so that it learns why.
     #[arg(skip = Duration::from_secs(4))]
     pub write_patience: Duration,
-    /// Routes show the smallest slave of a group that has lost its master, and allows it, as its
-    /// master (RocketMQ's supportActingMaster)
+    /// If a group has no master and allows acting masters, routes show its slave with the lowest id as
+    /// the master (RocketMQ's supportActingMaster)
     #[arg(long = "acting-masters", switch = false)]
     pub support_acting_master: bool,
-    /// Tell the brokers of a group when its smallest id changes (RocketMQ's
-    /// notifyMinBrokerIdChanged); the leader then dials the addresses that they have registered
+    /// Tell the brokers of a group when its lowest broker id changes (RocketMQ's
+    /// notifyMinBrokerIdChanged); to do so, the leader connects to their registered addresses
     #[arg(long, switch = false)]
     pub notify_min_id_changed: bool,
     /// Registrations of stock brokers are answered with the order configuration (RocketMQ's
     /// returnOrderTopicConfigToBroker)
     #[arg(long, switch = true)]
     pub return_order_conf: bool,
-    /// A stock broker whose process has ended, as its closed connections and its port say, is removed
-    /// after this long, without waiting for its lease to end; 0s: it is not
+    /// Remove a broker after this long, without waiting for its lease to end, if its closed connections
+    /// and its port show that its process has ended; 0s turns this off
     #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = parse_duration)]
     pub close_grace: Duration,
-    /// Networks where brokers may be dialled to find that out, such as 10.0.0.0/8 [default: only the
-    /// hosts that they connect from]. For brokers behind a load balancer or NAT
+    /// Networks in which replicas may connect to a broker's port to check whether it has ended, such as 10.0.0.0/8
+    /// [default: only the hosts that the broker connects from]. For brokers behind a load balancer or NAT
     #[arg(long, value_name = "NETWORK,…", value_delimiter = ',')]
     pub probe_networks: Vec<Network>,
-    /// Connections of RocketMQ's protocol at once; a further one takes the place of the client that has been
-    /// silent longest
+    /// The maximum number of connections to --remoting-addr; at the limit, a new one replaces that of
+    /// the client that has been silent longest, if it has been silent for at least 2s
     #[arg(id = "remoting_connections", long = "remoting-connections-max", value_name = "N",
           default_value = "10000", value_parser = count(1..))]
     pub connections: usize,
-    /// Load balancers that are believed when they name the client of a connection to --remoting-addr (PROXY
-    /// protocol, versions 1 and 2): networks or addresses, 10.0.0.0/8,fd00::/8,… [default: none]. The
-    /// header of any other is read over
+    /// Load balancers that are trusted to name the client of a connection to --remoting-addr (PROXY
+    /// protocol, versions 1 and 2): networks or addresses, 10.0.0.0/8,fd00::/8,… [default: none]. A
+    /// PROXY header from any other peer is ignored
     #[arg(long, value_name = "NETWORK,…", value_delimiter = ',')]
     pub trusted_proxies: Vec<Network>,
-    /// Networks where nobody can listen, such as 10.1.0.0/16: writes from there may be signed in plain
-    /// text [default: none, for whoever listens could repeat a signed request]
+    /// Networks where nobody can eavesdrop, such as 10.1.0.0/16: signed writes from there are accepted
+    /// without TLS [default: none, because an eavesdropper could replay a signed request]
     #[arg(long, value_name = "NETWORK,…", value_delimiter = ',')]
     pub trusted_networks: Vec<Network>,
     /// Host names under which operators log in to the console, such as that of a load balancer [default: only IP
@@ -95,7 +95,7 @@ pub struct RemotingConfig {
     /// cannot check signatures. The option for it is declared with those for certificates, beside which the file lies.
     #[arg(skip)]
     pub secrets_key_file: Option<PathBuf>,
-    /// Requests of one such connection being answered at once; further ones are not read yet
+    /// The maximum number of requests in progress on one connection to --remoting-addr; further ones wait unread
     #[arg(long = "remoting-in-flight-max", value_name = "N", default_value = "256",
           value_parser = count(1..))]
     pub requests_in_flight: usize,
@@ -106,7 +106,7 @@ pub struct RemotingConfig {
 pub enum RemotingReads {
     /// Confirmed by a quorum, or an error
     Linearizable,
-    /// Confirmed by a quorum; without one from this replica's tables, marked as such
+    /// Confirmed by a quorum; without a quorum, from this replica's tables and marked as local
     Fallback,
     /// From this replica's tables, always
     Local,
@@ -115,13 +115,13 @@ pub enum RemotingReads {
 /// Every duration. All may go down to milliseconds, for tests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Args)]
 pub struct Timings {
-    /// How long a broker lives without a heartbeat, unless it asks for another time
+    /// How long a broker stays registered without a heartbeat, unless it asks for another ttl
     #[arg(long, value_name = "DURATION", default_value = "120s", value_parser = parse_duration)]
     pub lease_ttl: Duration,
-    /// The longest pause between two scans for silent brokers; a value above 0.8s has no effect
+    /// The longest pause between two scans for silent brokers; a value above 0.8s counts as 0.8s
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = parse_duration)]
     pub scan_interval: Duration,
-    /// From the start to the first scan
+    /// Time from this replica's start to its first scan for silent brokers
     #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = parse_duration)]
     pub first_scan: Duration,
     /// The longest election timeout: a leader may be deposed unnoticed for about that long.
@@ -142,11 +142,11 @@ pub struct Limits {
     #[arg(long = "registration-bytes-max", value_name = "BYTES", default_value = "64MiB",
           value_parser = parse_bytes::<usize>)]
     pub registration_bytes: usize,
-    /// Connections of the HTTP API at once; further ones wait
+    /// The maximum number of HTTP connections; a request on a further one waits up to 5s, and is then answered 429
     #[arg(long = "connections-max", value_name = "N", default_value = "10000",
           value_parser = count(1..))]
     pub connections: usize,
-    /// Writes being replicated at once; further ones are answered 429
+    /// The maximum number of writes that are replicated at once; further ones are answered 429
     #[arg(long = "proposals-max", value_name = "N", default_value = "4096",
           value_parser = count(1..))]
     pub proposals_in_flight: usize,
@@ -160,7 +160,7 @@ pub struct Limits {
     /// Reads that wait for a read-index round or for an index. Heartbeats have a separate limit of the same size.
     #[arg(skip = 65_536_usize)]
     pub reads_waiting: usize,
-    /// Waiting reads.
+    /// Topics that reads may wait for at once. A topic that two reads wait for counts twice.
     #[arg(skip = 100_000_usize)]
     pub waiters: usize,
     /// Topics of one read.
@@ -178,10 +178,10 @@ pub struct Limits {
 /// "Mass-expiry brake").
 #[derive(Debug, Clone, Copy, PartialEq, Args)]
 pub struct BrakeConfig {
-    /// Remove no broker while more than this share of them is missing at once (and at least five)
+    /// Mass-expiry brake: remove no broker while more than this share of all brokers, and at least five, are missing
     #[arg(long = "brake-share", value_name = "SHARE", default_value = "0.5")]
     pub share: f64,
-    /// The brake lets go after this long, with its alarm standing
+    /// The mass-expiry brake releases itself after this long; its alarm stays raised
     #[arg(long = "brake-hold", value_name = "DURATION", default_value = "10m",
           value_parser = parse_duration)]
     pub hold: Duration,

@@ -11,12 +11,12 @@ use crate::cli::target::{Freshness, Target};
 use crate::failure::Failure;
 use crate::units::listed;
 
-/// Says who may do what in the name cluster
+/// Controls who may do what in the name cluster
 ///
-/// A credential has a role and proofs. Whoever shows one of its proofs may do what the role allows.
-/// Needs an administrator: --token-file or a certificate.
+/// A credential has a role and proofs (tokens, signing keys, certificate names, networks). A caller with one of the
+/// proofs may do what the role allows. These commands need an administrator's --token-file or certificate.
 ///
-/// To close a cluster that everybody may change: add credentials, switch to `mode observe`, see what
+/// To protect a cluster that everybody may change: add credentials, switch to `mode observe`, see what
 /// would be refused (`refusals`), and switch to `mode enforced` when that list stays empty.
 #[derive(Debug, Args)]
 pub(crate) struct AccessArgs {
@@ -28,15 +28,15 @@ pub(crate) struct AccessArgs {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum AccessAction {
-    /// Shows the mode, and what is wrong
+    /// Shows the mode of access control, and any problems with it
     Status(Freshness),
     /// Lists the credentials and their proofs, without secrets
     List(Freshness),
     /// Adds a credential with its first proof
     ///
-    /// Without another kind of proof, a token is made.
+    /// If no option chooses the kind of proof, a token is made.
     Add {
-        /// Its name
+        /// The credential's name
         name: String,
         #[command(flatten)]
         allowed: AllowedOptions,
@@ -45,15 +45,15 @@ pub(crate) enum AccessAction {
     },
     /// Changes the role and brokers of a credential; its proofs stay
     Change {
-        /// Its name
+        /// The credential's name
         name: String,
         #[command(flatten)]
         allowed: AllowedOptions,
     },
     /// Gives a credential a new proof, beside those that it has
     ///
-    /// Without another kind of proof, a token or signing key is made, as it has one already. Revoke the
-    /// old proof when nobody uses it any more.
+    /// If no option chooses the kind of proof, it makes the kind that the credential has: a token or a
+    /// signing key. With both or neither, you must choose. Revoke the old proof when nobody uses it any more.
     Rotate {
         /// The credential's name
         name: String,
@@ -62,17 +62,17 @@ pub(crate) enum AccessAction {
     },
     /// Revokes a credential, or one of its proofs
     Revoke {
-        /// Its name
+        /// The credential's name
         name: String,
         /// Only this proof, by its label in `list`
         #[arg(long, value_name = "LABEL")]
         proof: Option<String>,
     },
-    /// Says what happens to calls that are not allowed
+    /// Sets what happens to calls that are not allowed
     ///
-    /// `enforced` is refused while the list of `refusals` is not empty, or while a member does not answer or
-    /// cannot judge every call. While brokers are registered, `observe` must come first, and the command
-    /// waits half the longest ttl for their next renewal.
+    /// `enforced` is refused while the list of `refusals` is not empty, or while a member does not
+    /// answer or cannot check every call. While brokers are registered, `observe` must come first, and
+    /// the command waits for half the longest lease ttl, so that every broker has renewed its lease.
     Mode {
         /// The mode
         #[arg(value_enum, value_name = "MODE")]
@@ -87,11 +87,11 @@ pub(crate) enum AccessAction {
     },
     /// Lists what was refused, or would have been in `mode enforced`; a replica forgets it after 24 hours or a restart
     Refusals,
-    /// Forgets that list, and shows what was in it
+    /// Clears the list of `refusals`, and shows what was in it
     Dismiss,
     /// Sets the signing key with which replicas call brokers, to create and delete topics there
     ///
-    /// Brokers with access control need one. Take the key of an administrator of theirs.
+    /// Brokers with access control need this. Use the key of an administrator of those brokers.
     BrokerKey {
         /// File with the key, as for `add --import`; - is stdin
         #[arg(long, value_name = "FILE", required_unless_present = "clear")]
@@ -99,7 +99,7 @@ pub(crate) enum AccessAction {
         /// Which AccessKey, if the file has several
         #[arg(long, value_name = "ACCESSKEY", requires = "import")]
         access_key: Option<String>,
-        /// Sign no calls to brokers any more
+        /// Stop signing calls to brokers
         #[arg(long, conflicts_with = "import")]
         clear: bool,
     },
@@ -107,7 +107,7 @@ pub(crate) enum AccessAction {
 
 #[derive(Debug, Args)]
 pub(crate) struct AllowedOptions {
-    /// What it allows
+    /// What the credential allows
     #[arg(long, value_enum, value_name = "ROLE")]
     pub(crate) role: RoleName,
     /// With --role broker: the brokers that it may register and change, such as
@@ -122,15 +122,15 @@ pub(crate) struct ProofOptions {
     /// Make a secret, and show it once
     #[arg(long, value_enum, value_name = "KIND", conflicts_with_all = ["import", "certificate_name", "network"])]
     pub(crate) mint: Option<SecretKind>,
-    /// Take the signing key in a file of RocketMQ (tools.yml, plain_acl.yml, broker.conf), or in one
-    /// with the lines `accessKey: …` and `secretKey: …`; - is stdin
+    /// Read the signing key from a file of RocketMQ (tools.yml, plain_acl.yml, broker.conf), or from
+    /// one with the lines `accessKey: …` and `secretKey: …`; - is stdin
     #[arg(long, value_name = "FILE", conflicts_with_all = ["certificate_name", "network"])]
     pub(crate) import: Option<PathBuf>,
-    /// Take client certificates of the replicas' trusted authority that have this DNS name
+    /// Accept client certificates that have this DNS name and were issued by the authority that the replicas trust
     #[arg(long, value_name = "NAME", conflicts_with = "network")]
     pub(crate) certificate_name: Option<String>,
-    /// Take every caller from this network, such as 10.1.0.0/16: for brokers that can neither sign nor
-    /// show a certificate
+    /// Accept every caller of RocketMQ's protocol from this network, such as 10.1.0.0/16: for brokers
+    /// that can neither sign nor show a certificate
     #[arg(long, value_name = "NETWORK")]
     pub(crate) network: Option<Network>,
     /// With --import: which AccessKey, if the file has several
@@ -156,9 +156,9 @@ pub(crate) enum RoleName {
 /// A mode, as it is written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum ModeName {
-    /// Everybody may do everything, as with RocketMQ's own name server
+    /// Everybody may do everything, as with a stock name server; but operating the cluster needs an administrator
     Open,
-    /// Everybody may, and what is not allowed is listed
+    /// As `open`, but calls that are not allowed are listed in `refusals`
     Observe,
     /// What is not allowed is refused
     Enforced,

@@ -35,7 +35,7 @@ use crate::new_file;
 use crate::output::{self, Format};
 use crate::units::utc_time;
 
-/// Saves, checks and restores backups; begins anew after the loss of a majority
+/// Saves, checks and restores backups; makes a new cluster after the loss of a majority
 #[derive(Debug, Subcommand)]
 pub(crate) enum BackupAction {
     Save(Save),
@@ -57,7 +57,7 @@ pub(crate) enum BackupAction {
 
 /// Saves all tables, at one log index, to a file
 ///
-/// A running cluster gives them to administrators only.
+/// To read from a running cluster, you must be an administrator.
 #[derive(Debug, Args)]
 pub(crate) struct Save {
     #[command(flatten)]
@@ -83,13 +83,13 @@ pub(crate) struct Restore {
     first: FirstReplica,
 }
 
-/// Makes a new cluster from the disk of one replica, when those of a majority are lost for good
+/// Makes a new cluster from the disk of one replica, when a majority of the disks is permanently lost
 ///
 /// Stop this replica, start all others with empty data directories, run this, and start this
 /// replica again. Without --confirm it only says what the disk holds and what may be lost.
 #[derive(Debug, Args)]
 pub(crate) struct ForceNewCluster {
-    /// The uuid of the cluster that is given up
+    /// The uuid of the old cluster, to confirm that it is to be replaced
     #[arg(long, value_name = "UUID")]
     confirm: Option<Uuid>,
     #[command(flatten)]
@@ -98,7 +98,7 @@ pub(crate) struct ForceNewCluster {
 
 /// Writes KV configuration and topics as JSON, to be read, edited and imported
 ///
-/// A running cluster gives them to administrators only. The file holds no credentials.
+/// To read from a running cluster, you must be an administrator. The file holds no credentials.
 #[derive(Debug, Args)]
 pub(crate) struct Export {
     #[command(flatten)]
@@ -114,12 +114,13 @@ pub(crate) struct Export {
 
 /// Writes the KV configuration and topics of an export into a running cluster
 ///
-/// It adds and overwrites, and deletes nothing. The brokers that the file names must be registered.
+/// It adds and overwrites, and deletes nothing. Each broker that the file names must have a registered master.
 #[derive(Debug, Args)]
 pub(crate) struct Import {
     /// The export
     file: PathBuf,
-    /// Also if topics lose their read or write permission, or get fewer queues to read than now or than to write: nobody reads the others
+    /// Import even if a topic loses its read or write permission, or gets fewer read queues than it has
+    /// now or than it has write queues; nobody reads the other queues
     #[arg(long)]
     force: bool,
     #[command(flatten)]

@@ -21,40 +21,40 @@ const SEEDS_MAX: u64 = 100_000;
 
 /// Breaks a cluster of its own in every way it can, and proves that no promise was broken
 ///
-/// Starts replicas, brokers and producers as processes on this machine, lets clients work on them,
-/// injects faults from a seeded schedule, heals, kills everything once more, and then judges: each
-/// answer that a client was given against a replay of what the replicas applied. With network
-/// namespaces (as root, or where users may make them) packets are really lost, and nothing of this
-/// machine's own network is touched; without, proxies stand between the replicas. What this machine
-/// does not allow is left out, and said to be.
+/// Starts replicas, brokers and producers as processes on this machine, runs clients against them,
+/// injects faults from a seeded schedule, ends the faults, and kills everything once more. Then it
+/// checks each answer that a client got against a replay of what the replicas applied. With network
+/// namespaces (as root, or where users may create them) packets are really lost, and this machine's own
+/// network is not touched; without them, the replicas talk through proxies. Faults that this machine
+/// does not allow are skipped, and reported as skipped.
 ///
-/// Two runs judge messages instead. --faults consumers kills brokers, replicas and the members of a
-/// consumer group: no message may be skipped, and no progress lost. --faults broker-failover kills,
-/// freezes and cuts off masters, slaves and replicas: no message may be lost or stored twice.
+/// Two kinds of run check messages instead. --faults consumers kills brokers, replicas and the members
+/// of a consumer group: no message may be skipped, and no progress lost. --faults broker-failover
+/// kills, freezes and cuts off masters, slaves and replicas: no message may be lost or stored twice.
 ///
-/// With --observe nothing is started or broken: clients work on a running cluster, under names of
-/// their own that they take away again, and the checks that can be made from outside are made.
-/// Where access control is enforced, that needs the token or the certificate of a credential
-/// with the role admin; the admin token of a replica does not do here.
+/// With --observe nothing is started or broken: clients use a running cluster, under names of their own
+/// that they delete afterwards, and only the checks that are possible from outside are made. If access
+/// control is enforced, this needs the token or the certificate of a credential with the role admin; a
+/// replica's admin token is not enough.
 ///
-/// Exit codes: 0 every check held; 1 a promise was broken, or the run could not be made; 2 not enough
-/// is known to say.
+/// Exit codes: 0 every check held; 1 a promise was broken, or the run could not be made; 2 there is too
+/// little evidence to decide.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ChaosArgs {
     /// How long faults are injected [default: the scenario's, 60s]
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     pub(crate) duration: Option<Duration>,
-    /// Which schedule of faults; printed by each run, to run it again. With --scenario all, the seed of the
-    /// first run [default: a random one; with --scenario all, 1]
+    /// The seed of the fault schedule; each run prints its seed, so that it can be repeated. With
+    /// --scenario all, the seed of the first run [default: a random one; with --scenario all, 1]
     #[arg(long, value_name = "N")]
     pub(crate) seed: Option<u64>,
     /// Many runs, one for each of these seeds, such as 1..=100; ends with one summary
     #[arg(long, value_name = "FROM..=TO", value_parser = parse_seeds, conflicts_with_all = ["seed", "observe", "history"])]
     pub(crate) seeds: Option<(u64, u64)>,
-    /// This many of these runs go on at the same time
+    /// How many runs of --seeds or --scenario all go on at the same time
     #[arg(long, value_name = "N", default_value = "1", value_parser = clap::value_parser!(u8).range(1..=64))]
     pub(crate) at_once: u8,
-    /// A running cluster to be observed, by its replicas' HTTP addresses: nothing is broken
+    /// Observe the running cluster whose replicas have these HTTP addresses; nothing is broken
     #[arg(long, value_name = "URL,…", value_delimiter = ',', conflicts_with_all = ["faults", "scenario", "replicas", "brokers", "producers", "access", "data_dir"])]
     pub(crate) observe: Vec<String>,
     #[command(flatten)]
@@ -70,14 +70,15 @@ pub(crate) struct ChaosArgs {
     pub(crate) faults: Vec<String>,
     /// What the run consists of: a TOML file, or one that comes with the program: failover,
     /// five-replicas, pauses, partitions, one-way, bad-links, members, disks, storms, restarts,
-    /// snapshots, short-leases, departures, logs, addresses, far, large, soak; or all: each of them but
-    /// large and soak in turn, by seed
+    /// snapshots, short-leases, departures, logs, addresses, far, large, soak; or all: each of them in
+    /// turn except large and soak, selected by the seed
     #[arg(long, value_name = "NAME|FILE")]
     pub(crate) scenario: Option<String>,
-    /// Embedded brokers; with broker-failover, groups of two and of three in turn [default: the scenario's, 2]
+    /// The number of embedded brokers; with broker-failover, of groups, which have two and three
+    /// members in turn [default: the scenario's, 2]
     #[arg(long, value_name = "N")]
     pub(crate) brokers: Option<u64>,
-    /// Producers that send to them [default: the scenario's, 1; 2 where messages are judged]
+    /// The number of producers [default: the scenario's, 1; 2 with --faults consumers or broker-failover]
     #[arg(long, value_name = "N")]
     pub(crate) producers: Option<u64>,
     /// Whether access control is enforced [default: the scenario's; in half of the runs, by seed]

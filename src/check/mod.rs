@@ -26,7 +26,7 @@ use crate::settings::{self, OptionValue, Settings, Source};
 const BY_UNIT: [(&str, &str); 3] =
     [("node-id", "1"), ("name", "broker"), ("data-dir", "/the/command/line/says")];
 
-/// Looks at configuration files
+/// Checks configuration files
 #[derive(Debug, Subcommand)]
 pub(crate) enum ConfigAction {
     Check(ConfigCheck),
@@ -34,17 +34,17 @@ pub(crate) enum ConfigAction {
 
 /// Says whether services would start with a configuration file, and what they would run with
 ///
-/// Reads the file, the environment and further options as the services do, and tells what is
-/// wrong, several things at once where it can. Then looks at what a start would find out later: the data directory, names of
-/// hosts. Nothing is started, written or connected to. Options that systemd's units give
-/// (--node-id, --name, --data-dir) may be missing.
+/// Reads the file, the environment and further options as the services do, and reports what is wrong,
+/// several problems at once where it can. Then it checks what would fail later during a start: the data
+/// directory and host names. It starts nothing, writes nothing and connects to nothing. Options that
+/// the systemd units add (--node-id, --name, --data-dir) may be missing.
 ///
 /// Exit codes: 0 the file would be accepted, 64 it would not.
 #[derive(Debug, Args)]
 pub(crate) struct ConfigCheck {
     /// The file [default: that of --config]
     file: Option<PathBuf>,
-    /// Check it for this service only [default: all that it speaks of]
+    /// Check the file for this service only [default: all services that the file configures]
     #[arg(long, value_enum, value_name = "SERVICE")]
     service: Option<Service>,
     /// Further options of the service, as on its command line: -- --node-id 1

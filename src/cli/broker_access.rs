@@ -26,7 +26,7 @@ pub(crate) struct BrokerAccess {
 enum BrokerTls {
     /// In plain text
     Plain,
-    /// Over TLS, whatever certificate a broker has, as RocketMQ's own clients do it
+    /// Over TLS, accepting any certificate of the broker, as RocketMQ's own clients do
     Any,
     /// Over TLS, if the trusted authority has issued the broker's certificate for its host
     Verified,

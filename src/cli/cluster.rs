@@ -23,53 +23,53 @@ pub(crate) struct ClusterArgs {
 
 #[derive(Debug, Subcommand)]
 enum ClusterAction {
-    /// Asks every replica how it stands, and shows the alarms; exit code 1 unless all are of one cluster, all
-    /// voters answer, and one leads
+    /// Shows the status of every replica, and the alarms; exit code 1 unless all replicas belong to one
+    /// cluster, one leads, and all voters answer and name that leader
     Status,
     /// Lists the members
     Members,
     /// Adds a replica that was started with --join, as a learner
     Add {
-        /// Its number, never used before in this cluster
+        /// The replica's number, never used before in this cluster
         id: u64,
-        /// Its peers' port, HOST:PORT
+        /// The address at which other replicas reach it, HOST:PORT
         #[arg(value_parser = parse_host_port)]
         peer: String,
     },
-    /// Tells the cluster where a member is now, when it does not find it by itself
+    /// Tells the cluster a member's new address, if the cluster does not find the member by itself
     Move {
-        /// Its number
+        /// The replica's number
         id: u64,
-        /// Its peers' port of today, HOST:PORT
+        /// The new address at which other replicas reach it, HOST:PORT
         #[arg(value_parser = parse_host_port)]
         peer: String,
     },
-    /// Gives a learner a vote
+    /// Makes a learner a voter
     Promote {
-        /// Its number
+        /// The replica's number
         id: u64,
     },
-    /// Removes a member, for good: its number is never used again
+    /// Removes a member permanently: its number is never used again
     Remove {
-        /// Its number
+        /// The replica's number
         id: u64,
     },
     /// Hands leadership to another voter
     Transfer {
-        /// Its number
+        /// The replica's number
         id: u64,
     },
-    /// Has the replica that is asked save a snapshot of its tables and cut its log
+    /// Makes the replica that receives the call save a snapshot of its tables and shorten its log
     Snapshot,
     /// Lists the alarms
     Alarms,
-    /// Confirms an alarm; for mass-expiry: lets the brake go
+    /// Acknowledges and clears an alarm; for mass-expiry it also releases the brake
     Release {
         /// The alarm's kind, as `alarms` lists it
         kind: String,
     },
-    /// Ends an upgrade: all members use what only the present release knows from now on, and no
-    /// replica can go back to an earlier one
+    /// Ends an upgrade: from now on the members use features that only the present release has, and no
+    /// replica can go back to an earlier release
     FinishUpgrade,
 }
 

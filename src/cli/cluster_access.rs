@@ -22,8 +22,8 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(10);
 pub(crate) struct ClusterAccess {
     #[command(flatten)]
     pub(crate) tls: TlsOptions,
-    /// File with a token that shows who is calling: that of a credential, or the admin token of one of
-    /// the replicas, <data-dir>/admin-token there; then the call goes to the replica that takes it
+    /// File with a token that identifies the caller: a credential's token, or one replica's admin token
+    /// (its <data-dir>/admin-token); with an admin token, the call goes to the replica that accepts it
     #[arg(long, global = true, value_name = "FILE")]
     token_file: Option<PathBuf>,
 }

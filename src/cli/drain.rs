@@ -14,24 +14,24 @@ use crate::failure::{Failure, OK};
 use crate::output::{self, Format, Table};
 use crate::units::exact_duration;
 
-/// Has producers send nothing to a broker for a while; without a name, lists the drains
+/// Stops producers from sending to a broker for a while; without a broker name, lists the drains
 ///
-/// Routes show the broker's queues as read-only, so that consumers finish what is there. That holds over
-/// restarts of the broker and of the replicas, and ends by itself. Stock producers follow within 30 s.
-/// `signpost broker drain` is the same command.
+/// Routes show the broker's queues as read-only, so that consumers finish what is there. A drain
+/// survives restarts of the broker and of the replicas, and ends by itself. Stock producers notice it
+/// within 30 s. `signpost broker drain` is the same command.
 #[derive(Debug, Args)]
 pub(crate) struct DrainArgs {
     /// The broker name
     #[arg(value_name = "BROKER")]
     broker: Option<String>,
-    /// How long, from now on: 1s to 720h
+    /// How long the drain lasts, from now on: 1s to 720h
     #[arg(long = "for", value_name = "DURATION", value_parser = parse_length)]
     duration: Option<Duration>,
-    /// Why, for whoever finds the drain
+    /// The reason, which is shown with the drain
     #[arg(long, value_name = "TEXT")]
     reason: Option<String>,
-    /// Also if the broker has the last writable queues of a topic (sends will fail), or queues of an
-    /// ordered or static topic (producers will still send to it)
+    /// Drain even if the broker has the last writable queues of a topic (sends will fail), or queues of
+    /// an ordered or static topic (producers will still send to it)
     #[arg(long, switch = false)]
     force: bool,
     /// End the broker's drain now

@@ -10,8 +10,8 @@ use crate::output::{self, Format, Table, cell};
 
 /// Shows and manages broker groups: brokers of one name whose master the name cluster elects
 ///
-/// Stock brokers of 5.1.1 or later form one with enableControllerMode=true and controllerAddr set to
-/// their namesrvAddr. Without a subcommand it lists the members of all groups.
+/// Stock brokers of 5.1.1 or later form a group with enableControllerMode=true and controllerAddr set
+/// to their namesrvAddr. Without a subcommand it lists the members of all groups.
 #[derive(Debug, Args)]
 pub(crate) struct GroupsArgs {
     #[command(subcommand)]
@@ -33,10 +33,10 @@ enum Action {
         /// The broker name
         #[arg(value_name = "NAME")]
         group: String,
-        /// Its id [default: the best of those that are in sync]
+        /// The id of the member to elect [default: the other in-sync member with the latest log]
         #[arg(long, value_name = "ID")]
         member: Option<u64>,
-        /// Also if that member is not in sync, so that acknowledged messages may be lost
+        /// Elect the member even if it is not in sync or may lack messages; acknowledged messages may then be lost
         #[arg(long, switch = false)]
         force: bool,
     },
@@ -45,19 +45,19 @@ enum Action {
         /// The broker name
         #[arg(value_name = "NAME")]
         group: String,
-        /// Its id [default: no member is preferred]
+        /// The id of the preferred member [default: no member is preferred]
         #[arg(long, value_name = "ID")]
         member: Option<u64>,
     },
-    /// Forgets a member that is gone for good, or a whole group
+    /// Forgets a member that is permanently gone, or a whole group
     Clean {
         /// The broker name
         #[arg(value_name = "NAME")]
         group: String,
-        /// Its id [default: the whole group]
+        /// The id of the member to forget [default: the whole group]
         #[arg(long, value_name = "ID")]
         member: Option<u64>,
-        /// Also if it is alive
+        /// Forget the member or group even if a member to be forgotten is alive
         #[arg(long, switch = false)]
         force: bool,
     },

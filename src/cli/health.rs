@@ -14,9 +14,9 @@ use crate::serve::namesrv::HTTP_PORT;
 
 /// Asks the replica on this machine whether it is healthy
 ///
-/// It finds the replica's port as `signpost namesrv` does: in --http-addr, in SIGNPOST_HTTP_ADDR, or
-/// in the replica's file of --config. It needs no certificate and no token, even if the port speaks
-/// TLS alone. Exit codes: 0 healthy, 1 not healthy or no answer, 64 wrong options.
+/// It finds the replica's port as `signpost namesrv` does: in --http-addr, in SIGNPOST_HTTP_ADDR, or in
+/// the replica's --config file. It needs no certificate and no token, even if the port serves only TLS.
+/// Exit codes: 0 healthy, 1 not healthy or no answer, 64 wrong options.
 #[derive(Debug, Args)]
 pub(crate) struct HealthArgs {
     /// What to ask
@@ -37,7 +37,7 @@ enum HealthCheck {
     Live,
     /// It has data and may be sent requests (/readyz)
     Ready,
-    /// It is ready, and a quorum stands behind it now (/readyz?quorum)
+    /// It is ready, and it reaches a quorum now (/readyz?quorum)
     Quorum,
 }
 

@@ -63,9 +63,9 @@ fn below<'a>(command: &'a Command, name: &str) -> Result<&'a Command, Failure> {
 
 /// Prints a script with which a shell completes commands and options
 ///
-/// For the running bash: source <(signpost completions bash). For good, save it where the shell looks:
-/// ~/.local/share/bash-completion/completions/signpost, ~/.config/fish/completions/signpost.fish, or
-/// for zsh as _signpost in a directory of $fpath.
+/// For the running bash: source <(signpost completions bash). To install it, save it where the shell
+/// looks: ~/.local/share/bash-completion/completions/signpost,
+/// ~/.config/fish/completions/signpost.fish, or for zsh as _signpost in a directory of $fpath.
 #[derive(Debug, Args)]
 pub(crate) struct CompletionsArgs {
     /// The shell

@@ -37,9 +37,9 @@ pub(crate) mod topic;
 
 /// A Raft-replicated, fault-tolerant name service for RocketMQ.
 ///
-/// Every option may also be given as SIGNPOST_<OPTION> in the environment, or in the TOML file
-/// of --config under its own name; the command line wins over the environment, the environment
-/// over the file.
+/// Every option except `consume --group` may also be given as SIGNPOST_<OPTION> in the environment, or
+/// under its own name in the TOML file of --config. The command line overrides the environment, and the
+/// environment overrides the file.
 #[derive(Debug, Parser)]
 #[command(name = "signpost", version, propagate_version = true, max_term_width = 100)]
 pub(crate) struct Cli {
@@ -53,17 +53,17 @@ pub(crate) struct Cli {
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Global options")]
 pub(crate) struct Global {
-    /// TOML file with options: flat, or in a table for each command
+    /// TOML file with options: at the top level, or in a table for each command
     #[arg(long, global = true, value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
-    /// What to log, to stderr: a level, or such as info,signpost_namesrv=debug [default: RUST_LOG,
-    /// else info for services and warn for other commands]
+    /// What to log, to stderr: a level, or a filter such as info,signpost_namesrv=debug [default:
+    /// RUST_LOG, else info for services and warn for other commands]
     #[arg(long, global = true, value_name = "FILTER", value_parser = parse_filter)]
     pub(crate) log: Option<String>,
     /// How log lines look
     #[arg(long, global = true, value_enum, default_value = "text", value_name = "FORMAT")]
     pub(crate) log_format: LogFormat,
-    /// How answers look, on stdout
+    /// The format of answers on stdout
     #[arg(short, long, global = true, value_enum, default_value = "table", value_name = "FORMAT")]
     pub(crate) output: Format,
 }
@@ -86,7 +86,7 @@ pub(crate) enum Command {
     Drain(drain::DrainArgs),
     Groups(groups::GroupsArgs),
     Cluster(cluster::ClusterArgs),
-    /// Asks every replica how it stands, as `cluster status` does
+    /// Shows the status of every replica; the same as `cluster status`
     Status(target::Target),
     Access(Box<access::AccessArgs>),
     #[command(subcommand)]

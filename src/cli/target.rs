@@ -23,11 +23,11 @@ const CONNECT_PATIENCE: Duration = Duration::from_millis(100);
 /// Options of every command that asks a name cluster; before or after its subcommand.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Target {
-    /// Replicas of the name cluster; any of them will do [default: those of `signpost dev`]
+    /// HTTP addresses of replicas of the name cluster; one is enough [default: those of `signpost dev`]
     #[arg(long, global = true, value_name = "URL,…", value_delimiter = ',',
           default_value = DEV_REPLICAS, hide_default_value = true)]
     pub(crate) namesrv: Vec<String>,
-    /// How long a call may take, all attempts at all replicas together
+    /// How long a call may take, including all attempts at all replicas
     #[arg(long, global = true, value_name = "DURATION", default_value = "5s",
           value_parser = parse_duration)]
     pub(crate) timeout: Duration,
@@ -57,8 +57,8 @@ impl Topic {
 /// How fresh an answer must be.
 #[derive(Debug, Clone, Copy, Args)]
 pub(crate) struct Freshness {
-    /// linearizable: everything acknowledged before, needs a quorum; local: what the replica knows
-    /// [default: linearizable]
+    /// linearizable: see every write that was acknowledged before, which needs a quorum; local: read
+    /// what one replica knows [default: linearizable]
     #[arg(long, value_enum, value_name = "HOW")]
     consistency: Option<Consistency>,
 }

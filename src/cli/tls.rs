@@ -12,7 +12,7 @@ pub(crate) struct TlsOptions {
     /// replaced by one of the next three options
     #[arg(long, global = true, value_name = "DIR")]
     pub(crate) tls_dir: Option<PathBuf>,
-    /// Authorities whose certificates are trusted
+    /// Certificates of the trusted certificate authorities
     #[arg(long, global = true, value_name = "FILE")]
     tls_ca: Option<PathBuf>,
     /// Certificate of this process, which others see

@@ -26,7 +26,7 @@ enum TopicAction {
     Create(Create),
     /// Deletes a topic, with its messages, from the routes and from its brokers
     ///
-    /// Brokers that cannot be reached are named. They delete it when they are back.
+    /// Brokers that cannot be reached are listed. They delete the topic when they are back.
     Delete {
         /// The topic
         topic: String,
@@ -37,9 +37,9 @@ enum TopicAction {
 
 /// Creates a topic, or changes its queues, in the routes and on its brokers
 ///
-/// What is not named stays as it is; on a broker that does not have the topic yet, it gets 16 queues to read and
-/// to write. Registered brokers that cannot be reached are named, and get the change when they are back.
-/// Brokers that have stopped or expired do not get it.
+/// Settings that are not given stay as they are; on a broker that does not have the topic yet, it gets
+/// 16 read and 16 write queues. Registered brokers that cannot be reached are listed, and get the
+/// change when they are back. Brokers that have stopped or expired do not get it.
 #[derive(Debug, Args)]
 struct Create {
     /// The topic
@@ -64,7 +64,7 @@ struct Create {
           default_missing_value = "true", value_parser = BoolishValueParser::new(),
           hide_possible_values = true)]
     order: Option<bool>,
-    /// Also with fewer queues to read than to write: nobody reads the messages in the others
+    /// Allow fewer read queues than write queues; nobody reads the messages in the other queues
     #[arg(long)]
     force: bool,
 }

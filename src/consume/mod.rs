@@ -41,12 +41,12 @@ const QUORUM_PATIENCE: Duration = Duration::from_secs(1);
 /// was stored (UTC), broker and queue, its offset there, its properties and its body. Ends when all
 /// that was there at the start has been shown, unless --follow is given.
 ///
-/// Without a quorum of the name cluster it reads by the route that a replica knows, and says so,
-/// unless --consistency is given.
+/// If the name cluster has no quorum and --consistency is not given, it uses the route that one replica
+/// knows, and says so.
 ///
-/// With --group it joins a consumer group, reads its share of the queues from the group's progress
-/// on, and moves that progress past each message that it has written. Messages with other tags than
-/// --tag are passed too, so give the topic and tags that the group's other members have.
+/// With --group it joins a consumer group, reads its share of the queues starting at the group's
+/// progress, and moves that progress past each message that it has printed. The progress also moves
+/// past messages that do not match --tag, so give the same topic and tags as the group's other members.
 ///
 /// Exit codes: 0 shown, 1 there is no such topic or a broker could not be read, 64 wrong options.
 #[derive(Debug, Args)]
@@ -62,18 +62,18 @@ pub(crate) struct ConsumeArgs {
     /// Where to begin in each queue; with --group, in those where the group has no progress
     #[arg(long, value_enum, value_name = "WHERE", default_value = "earliest")]
     from: StartAt,
-    /// Only messages with this tag, or one of them: A || B. With --group, the group skips all others permanently
+    /// Only messages with this tag, or with one of several: A || B. With --group, the group skips all others permanently
     #[arg(long, value_name = "TAGS")]
     tag: Option<String>,
     /// End after this many messages
     #[arg(long, value_name = "N")]
     count: Option<u64>,
-    /// Go on with what arrives, until Ctrl-C or --count: also over restarts of brokers and replicas,
-    /// and with queues that are added
+    /// Keep showing new messages, until Ctrl-C or --count; this continues after restarts of brokers and
+    /// replicas, and includes queues that are added
     #[arg(long)]
     follow: bool,
-    /// Read as a member of this consumer group, and store its progress. Only on the command line:
-    /// SIGNPOST_GROUP and `group` in a file name the group of `produce`
+    /// Read as a member of this consumer group, and store its progress. This works only on the command
+    /// line: SIGNPOST_GROUP, and the key `group` in a file, set the group of `produce`
     #[arg(long = "group", value_name = "NAME")]
     consumer_group: Option<String>,
     /// With --group: lock each queue at its broker, as the group's ordered consumers do

@@ -41,10 +41,10 @@ const OFFSET_STEP: u16 = 191;
 /// exit code 1 if a promise was broken.
 #[derive(Debug, Args)]
 pub(crate) struct DemoArgs {
-    /// How long a broker lives without a heartbeat (RocketMQ's: 120s)
+    /// How long a broker stays registered without a heartbeat (RocketMQ's: 120s)
     #[arg(long, value_name = "DURATION", default_value = "3s", value_parser = parse_duration)]
     lease_ttl: Duration,
-    /// Between two looks for brokers that have fallen silent (RocketMQ's: 10s)
+    /// The longest pause between two scans for silent brokers; a value above 0.8s counts as 0.8s (RocketMQ's: 10s)
     #[arg(long, value_name = "DURATION", default_value = "250ms", value_parser = parse_duration)]
     scan_interval: Duration,
 }

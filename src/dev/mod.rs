@@ -37,33 +37,33 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(50);
 /// How long one observation waits for the list of groups.
 const GROUPS_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Runs three replicas and two brokers on this machine, and says what it sees
+/// Runs three replicas and two brokers on this machine, and reports what happens to them
 ///
 /// Replica n of 1..3 serves RocketMQ's protocol on 9876 + 10(n-1), HTTP on 8876 + 10(n-1) and its
 /// peers on 7876 + 10(n-1); the brokers serve on 10911 and 10921, all on loopback. Ctrl-C stops
 /// everything.
 #[derive(Debug, Args)]
 pub(crate) struct DevArgs {
-    /// Where to keep data and logs, for the next time too [default: a temporary directory, removed
-    /// at the end]
+    /// Where to keep data and logs, so that the next start can use them [default: a temporary
+    /// directory, removed at the end]
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
     /// Added to every port
     #[arg(long, value_name = "K", default_value = "0",
           value_parser = clap::value_parser!(u16).range(..=i64::from(PORT_OFFSET_MAX)))]
     port_offset: u16,
-    /// How long a broker lives without a heartbeat; short, to see it happen (RocketMQ's: 120s)
+    /// How long a broker stays registered without a heartbeat; short, so that you can watch it expire (RocketMQ's: 120s)
     #[arg(long, value_name = "DURATION", default_value = "15s", value_parser = parse_duration)]
     lease_ttl: Duration,
-    /// Between two looks for brokers that have fallen silent (RocketMQ's: 10s)
+    /// The longest pause between two scans for silent brokers; a value above 0.8s counts as 0.8s (RocketMQ's: 10s)
     #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = parse_duration)]
     scan_interval: Duration,
-    /// With certificates, TLS and access control: callers without a credential can only read. Later
+    /// Use certificates, TLS and access control: callers without a credential can only read. Later
     /// starts on the same data are secure too
     #[arg(long)]
     secure: bool,
-    /// Each broker as a master and a slave, which takes over when the master dies. They serve on 10911,
-    /// 10913, 10915 and 10917, and each other on the next port. Data that was made so is always served so
+    /// Run each broker as a master and a slave, which takes over when the master dies. They serve clients on 10911,
+    /// 10913, 10915 and 10917, and slaves on the next higher ports. Later starts on the same data are replicated too
     #[arg(long)]
     replicated: bool,
 }

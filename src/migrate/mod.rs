@@ -33,8 +33,8 @@ const LETTERS_MAX: usize = 300;
 
 /// Moves an installation from stock name servers to Signpost, and back
 ///
-/// Take over the KV configuration (`kv`), let the brokers register with both name services, and move
-/// the clients when `check` succeeds. docs/MIGRATION.md has each step.
+/// Copy the KV configuration (`kv`), let the brokers register with both name services, and move the
+/// clients when `check` succeeds. docs/MIGRATION.md has each step.
 #[derive(Debug, Args)]
 pub(crate) struct MigrateArgs {
     #[command(flatten)]
@@ -59,7 +59,7 @@ pub(crate) struct MigrateCheck {
     /// The stock name servers that clients are to leave, with commas or semicolons between them
     #[arg(long, value_name = "HOST:PORT,…")]
     from: Vec<String>,
-    /// The way back: the stock name servers that clients are to return to
+    /// To migrate back: the stock name servers that clients are to return to
     #[arg(long, value_name = "HOST:PORT,…")]
     to: Vec<String>,
     #[command(flatten)]
@@ -75,7 +75,7 @@ pub(crate) struct MigrateCheck {
     signing_key_file: Option<PathBuf>,
 }
 
-/// Takes over the KV configuration of a stock name server
+/// Copies the KV configuration of a stock name server into Signpost
 ///
 /// Checks the whole file, and compares it with what Signpost has, before it writes anything. It can
 /// be run again.
@@ -87,12 +87,12 @@ pub(crate) struct ImportKv {
     writing: Writing,
 }
 
-/// The way back: gives Signpost's KV configuration to stock name servers
+/// Copies Signpost's KV configuration to stock name servers, to migrate back
 ///
-/// Compares with what all of them have before it writes anything. It can be run again.
+/// Compares it with what each of those servers has, before it writes anything. It can be run again.
 #[derive(Debug, Args)]
 pub(crate) struct ExportKv {
-    /// Stock name servers that run, with commas or semicolons between them
+    /// Running stock name servers, with commas or semicolons between them
     #[arg(long, value_name = "HOST:PORT,…")]
     to: Vec<String>,
     /// Write a new kvConfig.json instead, for name servers that do not run yet
@@ -109,10 +109,10 @@ pub(crate) struct ExportKv {
 /// Which KV namespaces are meant. RocketMQ's protocol has no request that lists them.
 #[derive(Debug, Args)]
 pub(crate) struct Namespaces {
-    /// A KV namespace beside ORDER_TOPIC_CONFIG; may be given several times. Namespaces that no option names are left out
+    /// A KV namespace to include in addition to ORDER_TOPIC_CONFIG; may be repeated. Other namespaces are left out
     #[arg(long, value_name = "NAME")]
     namespace: Vec<String>,
-    /// The same for all namespaces that this kvConfig.json names
+    /// Also include all namespaces that this kvConfig.json names
     #[arg(long, value_name = "FILE")]
     namespaces_of: Option<PathBuf>,
 }
@@ -134,7 +134,7 @@ pub(crate) struct Writing {
 /// How stock name servers are reached.
 #[derive(Debug, Clone, Copy, Args)]
 pub(crate) struct StockAccess {
-    /// Speak TLS with stock name servers, whatever certificate they have, as RocketMQ's own clients do
+    /// Use TLS with stock name servers, accepting any certificate, as RocketMQ's own clients do
     #[arg(long)]
     stock_tls: bool,
 }

@@ -38,10 +38,10 @@ use crate::failure::{FAILED, Failure};
 use crate::output::{self, Format};
 use crate::stop;
 
-/// Sends messages to a topic; brokers that allow it create it with the first message
+/// Sends messages to a topic; the first message creates the topic on brokers that allow this
 ///
-/// Exit codes: 0 all were sent, 1 some surely failed or it was stopped before a file's end, 2 of
-/// some it is not known whether the broker has them, 64 wrong options.
+/// Exit codes: 0 all messages were sent, 1 some definitely failed or the command was stopped before the
+/// end of its input file, 2 for some it is unknown whether the broker has them, 64 wrong options.
 #[derive(Debug, Args)]
 // Here --key is the key of a message.
 #[command(mut_arg("tls_key", |arg| arg.visible_alias(None::<&'static str>)))]
@@ -68,11 +68,11 @@ pub(crate) struct ProduceArgs {
     /// Tag of every message
     #[arg(long, value_name = "TAG")]
     pub(crate) tag: Option<String>,
-    /// Key of every message, to find it by; may be given again
+    /// Key of every message, by which it can be looked up; may be repeated
     #[arg(long, value_name = "KEY")]
     pub(crate) key: Vec<String>,
-    /// All to one queue, the one that this key stands for, and in their order: each request waits
-    /// for the answer to the one before, with --async and --oneway too. Ends at the first failure
+    /// Send all messages in order to the one queue that this key selects: each request waits for the
+    /// answer to the one before, even with --async or --oneway. Stops at the first failure
     #[arg(long, value_name = "KEY")]
     pub(crate) order_key: Option<String>,
     /// Deliver later: 1 is 1s, then 5s 10s 30s 1m 2m 3m 4m 5m 6m 7m 8m 9m 10m 20m 30m 1h, 18 is 2h
@@ -81,7 +81,7 @@ pub(crate) struct ProduceArgs {
     /// How bodies of 4 KiB and more are compressed; batches never are
     #[arg(long, value_enum, value_name = "CODEC", default_value = "zlib")]
     pub(crate) compress: Compress,
-    /// Do not wait for one answer before the next send, and retry only where none came
+    /// Do not wait for an answer before the next send, and retry only sends that got no answer
     #[arg(long = "async", conflicts_with_all = ["oneway", "batch"])]
     pub(crate) asynchronous: bool,
     /// Ask for no answers at all
@@ -90,7 +90,7 @@ pub(crate) struct ProduceArgs {
     /// Send this many messages in one request; an embedded broker accepts up to 4096
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     pub(crate) batch: Option<u16>,
-    /// Leave slow and failing brokers alone for a while
+    /// Avoid slow and failing brokers for a while
     #[arg(long)]
     pub(crate) fault_avoidance: bool,
     /// The producer group
@@ -99,7 +99,7 @@ pub(crate) struct ProduceArgs {
     /// At most this many messages a second [default: as fast as they are acknowledged]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) rate: Option<u32>,
-    /// Sends under way at once
+    /// The maximum number of sends in progress at once
     #[arg(long, value_name = "N", default_value = "16",
           value_parser = clap::value_parser!(u16).range(1..=1024))]
     pub(crate) concurrency: u16,
@@ -107,7 +107,7 @@ pub(crate) struct ProduceArgs {
     #[arg(long, value_name = "DURATION", value_parser = parse_duration,
           default_value = format!("{:?}", ProducerConfig::default().send_timeout))]
     pub(crate) send_timeout: Duration,
-    /// How long one attempt may take that another one may follow
+    /// How long one attempt may take; the last attempt gets all the time that is left of --send-timeout
     #[arg(long, value_name = "DURATION", value_parser = parse_duration,
           default_value = format!("{:?}", ProducerConfig::default().attempt_timeout))]
     pub(crate) attempt_timeout: Duration,

@@ -29,7 +29,7 @@ use tokio::task::JoinSet;
 // Options of the process of a replica or broker.
 #[derive(Debug, Args)]
 pub(crate) struct ServiceProcess {
-    /// Keep the process id in this file, and the file locked, for as long as it runs
+    /// Write the process id to this file, and keep the file locked while the process runs
     #[arg(long, value_name = "FILE")]
     pid_file: Option<PathBuf>,
     /// Stop when stdin ends: for a parent that wants no orphans

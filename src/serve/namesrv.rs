@@ -49,17 +49,17 @@ pub(crate) const PEER_PORT: u16 = 7876;
 /// says what to do), 64 wrong options.
 #[derive(Debug, Args)]
 pub(crate) struct NamesrvArgs {
-    /// Number of this replica, at least 1, never given to another one again
+    /// Number of this replica, at least 1; never reuse it for another replica
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) node_id: u64,
-    /// Name of the cluster: a guard against wrong addresses (its uuid is created at the bootstrap)
+    /// Name of the cluster, which guards against wrong peer addresses (the cluster's uuid is created at the bootstrap)
     #[arg(long, value_name = "NAME")]
     pub(crate) cluster_id: String,
-    /// Directory of this replica alone: log, tables, admin token
+    /// Directory that only this replica uses, for its log, tables and admin token
     #[arg(long, value_name = "DIR")]
     pub(crate) data_dir: PathBuf,
-    /// Where to serve RocketMQ's own protocol: stock brokers, clients and tools. Opens when this
-    /// replica has data for the first time
+    /// Where to serve RocketMQ's own protocol to stock brokers, clients and tools. The port opens when
+    /// this replica has data for the first time
     #[arg(long, value_name = "HOST:PORT", default_value = format!("0.0.0.0:{REMOTING_PORT}"),
           value_parser = parse_host_port)]
     pub(crate) remoting_addr: String,
@@ -71,15 +71,15 @@ pub(crate) struct NamesrvArgs {
     #[arg(long, value_name = "HOST:PORT", default_value = format!("0.0.0.0:{PEER_PORT}"),
           value_parser = parse_host_port)]
     pub(crate) peer_addr: String,
-    /// All replicas that bootstrap the cluster, this one too, with their peers' ports:
-    /// 1=host:port,2=host:port,…
+    /// All replicas that bootstrap the cluster, including this one, with the addresses at which they
+    /// reach each other: 1=host:port,2=host:port,…
     #[arg(long, value_name = "ID=HOST:PORT,…", value_delimiter = ',')]
     pub(crate) peers: Vec<PeerEntry>,
     /// Wait to be added to a running cluster under a new number, instead of bootstrapping one
     #[arg(long, switch = false)]
     pub(crate) join: bool,
-    /// Where clients reach the HTTP API [default: the host of this replica's entry in --peers, and
-    /// the port of --http-addr]. The others learn it when this replica joins or starts. A wildcard
+    /// Where clients reach the HTTP API [default: the host of this replica's entry in --peers, and the
+    /// port of --http-addr]. The other replicas learn it when this replica joins or starts. A wildcard
     /// host means the default host, and port 0 the default port
     #[arg(long, value_name = "HOST:PORT", value_parser = parse_host_port)]
     pub(crate) http_advertise: Option<String>,
@@ -92,11 +92,11 @@ pub(crate) struct NamesrvArgs {
     pub(crate) security: SecurityOptions,
     #[command(flatten)]
     pub(crate) timings: Timings,
-    /// A follower that hears nothing for MAX and a random time of MIN..MAX more stands for election
+    /// A follower starts an election when it has heard from no leader for MAX plus a random time between MIN and MAX
     #[arg(long, value_name = "MIN..MAX", value_parser = parse_duration_range,
           default_value = format!("{DEFAULT_ELECTION_TIMEOUT:?}"))]
     pub(crate) election_timeout: Range<Duration>,
-    /// How often the leader sends heartbeats to its followers; at most half of the election MIN
+    /// How often the leader sends heartbeats to its followers; at most half the MIN of --election-timeout
     #[arg(long, value_name = "DURATION", default_value = "50ms", value_parser = parse_duration)]
     pub(crate) heartbeat_interval: Duration,
     #[command(flatten)]
@@ -111,14 +111,14 @@ pub(crate) struct NamesrvArgs {
     pub(crate) worker_threads: Option<u16>,
     #[command(flatten)]
     pub(crate) limits: Limits,
-    /// Log entries after which a snapshot is made
+    /// Make a snapshot after this many log entries
     #[arg(long, value_name = "N", default_value = "20000",
           value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) snapshot_every: u64,
-    /// Log entries kept behind a snapshot, for followers that were away for a moment
+    /// How many log entries are kept although a snapshot covers them, for followers that were briefly away
     #[arg(long, value_name = "N", default_value = "5000")]
     pub(crate) log_keep: u64,
-    /// Bytes that the log may take, roughly, before a snapshot takes the place of all of it
+    /// The approximate size limit of the log; at half of this size, a snapshot replaces all applied entries
     #[arg(long, value_name = "BYTES", default_value = "256MiB", value_parser = parse_bytes::<u64>)]
     pub(crate) log_bytes_max: u64,
     /// Memory for the cache of the disk store

@@ -20,8 +20,8 @@ use crate::units::{host_of, is_every_address, peers_by_id, port_of};
 pub(crate) struct SecurityOptions {
     #[command(flatten)]
     tls: TlsOptions,
-    /// File with the key that encrypts the signing keys of others in log and snapshots, the same on
-    /// every replica [default: secrets.key beside the certificate]
+    /// File with the key that encrypts the signing keys stored in the log and in snapshots; it must be
+    /// the same on every replica [default: secrets.key beside the certificate]
     #[arg(long, value_name = "FILE")]
     secrets_key_file: Option<PathBuf>,
     /// What --remoting-addr serves [default: both if there is a certificate, else plain]
@@ -31,7 +31,7 @@ pub(crate) struct SecurityOptions {
     /// too [default: both if there is a certificate, else plain]
     #[arg(long, value_enum, value_name = "WHAT")]
     http_tls: Option<PortProtocol>,
-    /// What --peer-addr serves, to replicas whose certificates the trusted authority has issued
+    /// What --peer-addr serves; over TLS, a replica needs a certificate from the trusted authority
     /// [default: both if there is a certificate, else plain]
     #[arg(long, value_enum, value_name = "WHAT")]
     peer_tls: Option<PortProtocol>,

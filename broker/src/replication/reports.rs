@@ -44,15 +44,15 @@ impl Service {
         let slowest = slaves.iter().map(|slave| slave.has).min().unwrap_or(end);
         for (name, help, value) in [
             ("master", "1 at the master of a group, 0 at a slave", i64::from(!self.is_slave())),
-            ("master_epoch", "The latest master epoch that it knows", epoch.into()),
+            ("master_epoch", "The latest master epoch that this broker knows", epoch.into()),
             ("in_sync_members", "Members of the in-sync set", in_sync as i64),
             ("unconfirmed_bytes", "Bytes beyond the confirm offset", behind(confirmed)),
             ("slaves", "Slaves that are connected", slaves.len() as i64),
-            ("slave_behind_bytes", "Bytes that the slowest of them lacks", behind(slowest)),
+            ("slave_behind_bytes", "Bytes that the slowest connected slave lacks", behind(slowest)),
         ] {
             registry.register(format!("replication_{name}"), help, ConstGauge::new(value));
         }
-        let help = "Bytes that it has cut off its log as a slave";
+        let help = "Bytes that this broker has cut off its log as a slave";
         registry.register("replication_truncated_bytes", help, ConstCounter::new(truncated));
     }
 

@@ -53,17 +53,17 @@ impl ReplicaMetrics {
             ("node_id", "Number of this replica", status.node_id),
             ("raft_term", "Raft term", status.term),
             ("raft_leader", "Number of the leader; 0: none is known", status.leader.unwrap_or(0)),
-            ("is_leader", "Does this replica lead, as far as it knows", leads.into()),
+            ("is_leader", "1 if this replica believes that it is the leader", leads.into()),
             ("members", "Replicas in the membership", status.members.len() as u64),
             ("fed", "Whether this replica has ever had data", status.initialized.into()),
-            ("caught_up", "Has it caught up with a leader since start", status.caught_up.into()),
-            ("removed", "Was it removed from its cluster", status.removed.into()),
-            ("disk_ok", "Can its disk be written", status.disk_ok.into()),
+            ("caught_up", "1 once this process caught up with a leader", status.caught_up.into()),
+            ("removed", "1 if this replica was removed from its cluster", status.removed.into()),
+            ("disk_ok", "1 if this replica's disk can be written", status.disk_ok.into()),
         ])?;
-        let help = "Does an alarm of this kind stand on this replica";
+        let help = "1 while an alarm of this kind is raised on this replica";
         let stands = |kind| ConstGauge::new(i64::from(self.service.alarms.stands(kind)));
         out.family("alarm", help, KINDS.map(|kind| ([("kind", kind)], stands(kind))))?;
-        let help = "Time that an answer of another replica takes; -1: it does not answer";
+        let help = "Round-trip time to another replica; -1: it does not answer";
         let round_trips = self.service.log.round_trips().into_iter().map(|(peer, time)| {
             ([("peer", peer)], ConstGauge::new(time.map_or(-1.0, |time| time.as_secs_f64())))
         });
@@ -75,7 +75,7 @@ impl ReplicaMetrics {
         let view = self.service.reads().view_unchecked();
         let freshness = self.service.rounds.freshness(view.applied);
         let quorum_age = freshness.quorum_age.map_or(-1.0, |age| age.as_secs_f64());
-        let help = "Age of the latest round applied here; -1: none yet";
+        let help = "Age of the latest read-index round applied here; -1: none yet";
         out.one("quorum_age_seconds", help, ConstGauge::new(quorum_age))?;
         let (tables, reads) = (&view.tables, self.service.reads());
         let (leases, brake_holds) = self.service.lessor.gauges();
@@ -87,14 +87,14 @@ impl ReplicaMetrics {
             ("applied_index", "Log index that readers see here", view.applied),
             ("topics", "Topics in the tables", tables.topics_len() as u64),
             ("registrations", "Live registrations in the tables", registrations),
-            ("fences", "Removed identities remembered", tables.fences_len() as u64),
+            ("fences", "Remembered identities of removed brokers", tables.fences_len() as u64),
             ("drains", "Broker names that are drained", tables.drains().count() as u64),
             ("groups", "Broker groups whose masters are elected here", groups),
             ("leases", "Leases kept here; only the leader renews them", leases as u64),
-            ("brake_holds", "Does the mass-expiry brake hold", brake_holds.into()),
+            ("brake_holds", "1 while the mass-expiry brake holds", brake_holds.into()),
             ("waiters", "Topics that reads are waiting for", reads.waiters() as u64),
             ("proposals_in_flight", "Writes in flight", proposals),
-            ("answer_cache_bytes", "Bytes of encoded answers kept", cached),
+            ("answer_cache_bytes", "Bytes of encoded answers in the cache", cached),
         ])
     }
 
@@ -103,12 +103,12 @@ impl ReplicaMetrics {
         let max = self.service.config.remoting.connections as u64;
         out.gauges([
             ("remoting_connections", "Open connections on 9876", open),
-            ("remoting_connections_max", "Most of them that there may be at once", max),
+            ("remoting_connections_max", "Limit of open connections on 9876", max),
         ])?;
         let Some(OpenFiles { open, max }) = OpenFiles::now() else { return Ok(()) };
         out.gauges([
             ("open_files", "Open files of this process, connections included", open),
-            ("open_files_max", "Most of them that the system allows", max),
+            ("open_files_max", "Limit of open files of this process", max),
         ])
     }
 
@@ -119,10 +119,10 @@ impl ReplicaMetrics {
         let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         let (confirmed, failed) = rounds.counts();
         let elected = "Masters that this replica has elected";
-        let renewed_at_once = "Times that leases were granted anew for want of a quorum";
+        let renewed_at_once = "Times that leases were extended after a period without quorum";
         out.counters([
             ("leases_renewed", "Leases renewed here", read(&lessor.renewed)),
-            ("scans", "Scans that judged leases here", read(&lessor.scans)),
+            ("scans", "Scans for expired leases on this replica", read(&lessor.scans)),
             ("expiries_proposed", "Expiries proposed here", read(&lessor.proposed_expiries)),
             ("rounds_missed", renewed_at_once, read(&lessor.long_gaps)),
             ("registrations_begun", "Registrations that began", read(&counters.registered)),
@@ -133,7 +133,7 @@ impl ReplicaMetrics {
             ("forwards_failed", "Forwarded calls without answer", read(&counters.forwards_failed)),
             ("forwarded", "Calls answered for other replicas", read(&counters.forwarded)),
             ("access_denied", "Calls refused by access control", read(&access.denied)),
-            ("access_observed", "Calls that it would refuse if enforced", read(&access.observed)),
+            ("access_observed", "Calls that enforced mode would refuse", read(&access.observed)),
         ])?;
         let ended = [
             ("silent", read(&counters.expired_silent)),
@@ -154,7 +154,7 @@ fn requests(out: &mut MetricsWriter<'_>, tally: &Tally) -> fmt::Result {
         ([("request", request.to_owned()), ("code", code)], ConstCounter::new(count))
     });
     out.family("remoting_requests", help, counts)?;
-    let help = "Time to the answer, of requests on 9876 that could not be answered at once";
+    let help = "Response time of requests on 9876 that could not be answered at once";
     let times = tally.times().map(|(request, times)| ([("request", request)], times));
     out.family("remoting_wait_seconds", help, times)
 }
@@ -169,8 +169,8 @@ fn stored(out: &mut MetricsWriter<'_>, storage: &Storage) -> fmt::Result {
     ])?;
     out.counters([
         ("log_appended_entries", "Entries appended to the log", log.appended_entries),
-        ("log_appended_bytes", "Encoded bytes of these", log.appended_bytes),
-        ("log_syncs", "Syncs of the disk; entries per sync is the group size", log.syncs),
+        ("log_appended_bytes", "Encoded bytes appended to the log", log.appended_bytes),
+        ("log_syncs", "Syncs of the disk; entries per sync is the group commit size", log.syncs),
     ])
 }
 
