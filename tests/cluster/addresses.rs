@@ -6,7 +6,7 @@ use std::time::Duration;
 use signpost_client::ReadMode;
 use signpost_client::types::ClusterStatus;
 use signpost_local::plan::Membership;
-use signpost_testkit::wait::{until, until_seen};
+use signpost_testkit::wait::{until, until_seen, until_true};
 
 use crate::support::brokers::{keep, register, renewed};
 use crate::support::cluster::{Cluster, Settings};
@@ -124,6 +124,17 @@ async fn brokers_and_clients_outlive_all_replicas_that_they_were_given() {
     client.route("topic", ReadMode::Linearizable).await.expect("it knows the new replicas");
     broker.kill();
     cluster.broker_with("broker-c", &[("namesrv", &given)]).await;
+}
+
+#[tokio::test]
+async fn a_broker_that_was_given_one_replica_outlives_it_in_a_cluster_that_has_never_changed() {
+    let cluster = Cluster::start(Settings::ttl(Duration::from_secs(6))).await;
+    let client = cluster.client_at(1, Default::default());
+    let keeper = keep(client.clone(), "broker-a", &[]).await;
+    until_true("it knows the members", || client.replicas().len() == 3).await;
+    cluster.kill(1);
+    renewed(&keeper, 2).await;
+    assert_eq!(keeper.status().borrow().registrations, 1, "its lease never ended");
 }
 
 #[tokio::test]

@@ -107,7 +107,7 @@ impl LastHeaders {
             freshness.leader,
             *modified,
             freshness.quorum_age.map(milliseconds),
-            Some(freshness.membership_index).filter(|index| *index > 0),
+            freshness.membership_index,
         ];
         for ((name, last), number) in NUMBERS.iter().zip(&mut self.numbers).zip(numbers) {
             if *last != number {
@@ -149,7 +149,7 @@ mod tests {
                 term: seed / 5,
                 node: 1,
                 cluster: (!seed.is_multiple_of(7)).then(|| Uuid::from_u128(u128::from(seed / 4))),
-                membership_index: seed / 8,
+                membership_index: (seed / 8).checked_sub(1),
                 quorum_age: (!seed.is_multiple_of(5)).then(|| Duration::from_millis(seed % 3)),
             },
             consistency: match seed % 2 {

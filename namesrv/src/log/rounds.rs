@@ -30,8 +30,8 @@ pub(crate) struct Freshness {
     pub(crate) node: NodeId,
     /// The cluster. `None` means that it is not initialized yet.
     pub(crate) cluster: Option<Uuid>,
-    /// Log index of the membership that this replica knows. 0: it knows of none.
-    pub(crate) membership_index: Index,
+    /// Log index of the membership that this replica knows, if it knows one. The first membership has index 0.
+    pub(crate) membership_index: Option<Index>,
     /// The time since the latest confirmed round began. A round counts only when this replica has applied its index.
     /// `None` means that there has been no such round since it started.
     pub(crate) quorum_age: Option<Duration>,
@@ -155,7 +155,7 @@ impl ReadRounds {
             term: status.term,
             node: status.node_id,
             cluster: status.cluster,
-            membership_index: status.membership_index,
+            membership_index: (!status.members.is_empty()).then_some(status.membership_index),
             quorum_age,
         }
     }
