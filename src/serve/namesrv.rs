@@ -172,6 +172,7 @@ pub(crate) async fn run(options: &NamesrvArgs) -> Result<u8, Failure> {
     let (files, told) = (SledDisk::files(&options.data_dir.join(RAFT_DIR)), Arc::clone(&service));
     background.spawn(data_dir_watch::watch(files, move |problem| told.set_data_alarm(problem)));
     if let Some(keys) = security.keys {
+        service.call_brokers_with(keys.clone());
         background.spawn(keys.clone().keep_fresh());
         let owner = format!("replica {}", options.node_id);
         let told = Arc::clone(&service);

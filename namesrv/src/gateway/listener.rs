@@ -57,8 +57,7 @@ impl ReservedAddress {
     }
 }
 
-/// Waits until the replica has data, and then serves connections until `shutdown` or until the replica is removed. If
-/// the port speaks TLS, this replica also speaks TLS with brokers that do, and shows them the same certificate.
+/// Waits until the replica has data, and then serves connections until `shutdown` or until the replica is removed.
 ///
 /// # Errors
 /// The system does not let the process listen on the address.
@@ -88,9 +87,6 @@ pub async fn serve_on<L: Listener>(
     listener: L,
     shutdown: CancellationToken,
 ) {
-    if let Some(keys) = listener.security().keys() {
-        service.liveness.set_tls_keys(keys);
-    }
     let limits = limits_of(&service.config);
     let mut status = service.log.watch();
     let gateway = Arc::new(Gateway::new(service));

@@ -26,15 +26,6 @@ impl Liveness {
         Client::new(self.over_tls(ClientOptions { dial, ..ClientOptions::default() }))
     }
 
-    /// Sets the keys for calls to brokers that speak TLS. A broker that asks for a client certificate gets this one.
-    /// Only the first call has an effect.
-    ///
-    /// A replica without keys needs no TLS for these calls: a broker that requires TLS also uses it to reach name
-    /// servers, so it cannot register there.
-    pub(crate) fn set_tls_keys(&self, keys: &TlsKeys) {
-        self.tls_keys.set(keys.clone()).ok();
-    }
-
     /// These options, for a client that speaks TLS with brokers that do, as soon as this replica has keys.
     pub(crate) fn over_tls(&self, options: ClientOptions) -> ClientOptions {
         let (keys, plain) = (Arc::clone(&self.tls_keys), Arc::clone(&options.dial));
@@ -55,6 +46,11 @@ fn with_keys(plain: &Dial, keys: &TlsKeys) -> Dial {
 }
 
 impl NameService {
+    /// Calls brokers over TLS if they speak it, and shows this certificate to those that ask. It can be set only once.
+    pub fn call_brokers_with(&self, keys: TlsKeys) {
+        self.liveness.tls_keys.set(keys).ok();
+    }
+
     /// Dials brokers over this network instead of TCP, to find out whether they live. Simulations need this. It can be
     /// set only once.
     pub fn dial_brokers_over(&self, network: Arc<dyn Network>) {
@@ -105,7 +101,7 @@ mod tests {
         let (refused, _) = call(&liveness, &encrypted).await;
         assert_eq!(refused, response::NO_PERMISSION, "it has no keys yet");
         assert_eq!(call(&liveness, &plain).await, (response::SUCCESS, String::new()));
-        liveness.set_tls_keys(&authority.keys(&["ns1.example"]));
+        liveness.tls_keys.set(authority.keys(&["ns1.example"])).expect("the first keys");
         let own_name = (response::SUCCESS, "ns1.example".to_owned());
         assert_eq!(call(&liveness, &encrypted).await, own_name);
         assert_eq!(call(&liveness, &plain).await, (response::SUCCESS, String::new()));

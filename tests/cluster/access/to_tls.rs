@@ -20,6 +20,19 @@ const PAUSE: Duration = Duration::from_millis(10);
 const PORTS: [&str; 3] = ["peer-tls", "http-tls", "remoting-tls"];
 
 #[tokio::test]
+async fn a_replica_calls_brokers_over_tls_although_its_own_port_for_them_is_plain() {
+    let certificates = Certificates::create().await;
+    let settings = Settings::single().certified(&certificates).option("remoting-tls", "plain");
+    let mut cluster = Cluster::start(settings).await;
+    let urls = cluster.namesrv().replace("http:", "https:");
+    let dir = certificates.issue("broker a").await.display().to_string();
+    let options = [("tls-dir", &*dir), ("listen-tls", "tls"), ("namesrv", &*urls)];
+    let _broker = cluster.broker_with("a", &options).await;
+    let created = cluster.signpost("topic create orders --timeout 30s").await.ok();
+    assert!(!created.contains("TLS"), "the broker has refused plain text: {created}");
+}
+
+#[tokio::test]
 async fn a_cluster_goes_from_plain_text_to_tls_alone_replica_by_replica() {
     let settings = Settings::default();
     let (certificates, cluster) = tokio::join!(Certificates::create(), Cluster::start(settings));
