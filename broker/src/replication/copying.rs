@@ -48,7 +48,8 @@ fn kept_end(
 fn foreign(what: &str) -> io::Error {
     let why = format!(
         "{what}, so nothing is cut and nothing copied. To keep them, make this broker the master (`signpost groups \
-         elect NAME --member ID --force`), which gives up what only the present master has; to give up these, start it with an empty --data-dir"
+         elect NAME --member ID --force`), and start the other members with an empty --data-dir, which gives up what only they \
+         have; to give up these messages instead, start this broker with an empty --data-dir"
     );
     io::Error::new(io::ErrorKind::AlreadyExists, why)
 }

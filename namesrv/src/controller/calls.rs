@@ -10,6 +10,7 @@ use signpost_raft::machine::{Index, Term};
 use tokio::time::Instant;
 
 use super::evidence::GroupEvidence;
+use super::heartbeats::Heard;
 use super::plan::{may_join, may_lack_messages, next_change, successor, why_no_master};
 use crate::access::Caller;
 use crate::answers::Written;
@@ -272,7 +273,10 @@ impl LockedGroup<'_> {
         };
         let id = id.or_else(|| successor(group, evidence)).ok_or_else(nobody)?;
         group.require_members([&id]).map_err(|why| refused(self.name, why))?;
-        if !evidence.of(group, id).is_some_and(|of| of.is_recent() || (force && of.is_alive())) {
+        // A member whose log does not fit the master's unregisters, so it looks like one that stops.
+        let may_be_forced = |of: &Heard| of.is_alive() || (of.is_running() && !group.may_elect(id));
+        if !evidence.of(group, id).is_some_and(|of| of.is_recent() || (force && may_be_forced(of)))
+        {
             return Err(refused(self.name, GroupRefusal::NotAlive(id)));
         }
         let needs_force = may_lack_messages(group, evidence, id);

@@ -110,4 +110,14 @@ async fn an_old_store_may_begin_a_group_and_is_never_cut_as_a_slave() {
     new.process().resume();
     empty.process().says("so nothing is cut and nothing copied").await;
     until_seen("it has left", brokers, |read| !is_listed(&read.value)).await;
+
+    // The advice in its log works at once, although a broker that has unregistered counts as stopping for 30 s.
+    let group = cluster.group(STEP_WITHIN, "the group is listed", |_| true).await;
+    let id = group.members.iter().find(|of| of.address == address).expect("a member").id;
+    cluster
+        .signpost(&format!("groups elect {NAME} --member {id} --force --timeout 20s"))
+        .await
+        .ok();
+    serves(&client, empty.address, TOPIC, &["old"]).await;
+    insist(&client, empty.address, send(TOPIC, "", "it is the master")).await;
 }
