@@ -165,7 +165,10 @@ async fn check_queues(client: &Client, document: &Document) -> Result<(), Failur
             let mut queues = routes.get(topic).into_iter().flatten().flat_map(|it| &it.queue_datas);
             let now = queues.find(|queues| queues.broker_name == *broker);
             losses.extend(loss(now, then).map(|loss| format!("{topic:?} on {broker:?}: {loss}")));
-            let lost = now.zip(then.perm).map_or(0, |(now, perm)| now.perm & !perm);
+            let Some((now, perm)) = now.zip(then.perm) else { continue };
+            let is_hidden =
+                (now.perm | perm) & WRITE == 0 && !is_read_only(client, topic, broker).await?;
+            let lost = (now.perm | if is_hidden { WRITE } else { 0 }) & !perm;
             for (bit, what) in [(READ, "readable"), (WRITE, "writable")] {
                 if lost & bit != 0 {
                     losses.push(format!("{topic:?} on {broker:?}: no longer {what}"));
@@ -178,6 +181,12 @@ async fn check_queues(client: &Client, document: &Document) -> Result<(), Failur
         "nothing is imported, because topics would lose a permission, or have queues that nobody \
          reads. Change the file, or add --force:{losses}"
     )))
+}
+
+/// Whether the topic's own settings forbid writing. Its route cannot tell: a drain and `wipeWritePerm` hide the permission.
+async fn is_read_only(client: &Client, topic: &str, broker: &str) -> Result<bool, Failure> {
+    let findings = client.explain(topic, ReadMode::Linearizable).await?.value.findings;
+    Ok(findings.iter().any(|it| it.cause == "read-only" && it.broker.as_deref() == Some(broker)))
 }
 
 /// Says how a change leaves queues without readers, if it does.

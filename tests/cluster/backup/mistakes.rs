@@ -109,4 +109,18 @@ async fn an_import_takes_queues_or_the_write_permission_only_by_force() {
     cluster.signpost(&format!("{import} --force")).await.ok();
     let route = until("a read", || client.route("orders", ReadMode::Linearizable)).await;
     assert_eq!(route.value.expect("a route").queue_datas[0].read_queue_nums, 4);
+
+    // A drain hides the write permission in the routes. `new` has it, and `orders` has lost it already.
+    cluster.as_admin(1, &format!("cluster finish-upgrade {PATIENT}")).await.ok();
+    cluster
+        .as_admin(1, &format!("drain broker-a --for 1h --reason disk --force {PATIENT}"))
+        .await
+        .ok();
+    for (topic, code) in [("orders", 0), ("new", 1)] {
+        let read_only =
+            format!(r#"{{"format":1,"topics":{{"{topic}":{{"broker-a":{{"perm":4}}}}}}}}"#);
+        fs::write(&file, read_only).expect("written");
+        let said: &[&str] = if code == 0 { &[] } else { &["no longer writable"] };
+        cluster.signpost(&import).await.exits(code, said);
+    }
 }
