@@ -90,7 +90,8 @@ impl LimitedBody<'_> {
     pub(super) async fn nothing(self) -> HttpResult<()> {
         let (bytes, _) = self.read().await?;
         let text = bytes.strip_prefix(BYTE_ORDER_MARK).unwrap_or(&bytes).trim_ascii();
-        Ok(require(text.is_empty() || text == b"{}", "body", "left out: this call takes none")?)
+        let is_empty = matches!(text, [b'{', inner @ .., b'}'] if inner.trim_ascii().is_empty());
+        Ok(require(text.is_empty() || is_empty, "body", "left out: this call takes none")?)
     }
 
     /// Reads the bytes of a body without parsing them.

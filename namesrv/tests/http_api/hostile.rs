@@ -265,6 +265,8 @@ async fn bodies_that_are_not_called_json() {
     // A byte order mark is allowed, once.
     let marked = Body::from("\u{feff}{\"address\":\"a:1\"}");
     assert_eq!(ask.body(marked).send().await.status, 200);
+    let empty = api.request(&format!("DELETE {BROKER}")).body(Body::from("{\r\n}\r\n"));
+    assert_eq!(empty.send().await.status, 200, "an empty object counts as no body");
 }
 
 #[tokio::test(start_paused = true)]
