@@ -294,7 +294,7 @@ fn metrics_of(service: &Service) -> Result<String, Refused> {
         ("broker_permission", "6: read and write; 4: read only", permission),
         (
             "broker_registered",
-            "1 while this broker holds a lease",
+            "1 while a master, or a broker without a group, holds a lease",
             service.name_cluster.holds_lease().into(),
         ),
         ("topic_number", "Topics", service.topics.table().topics.len() as i64),

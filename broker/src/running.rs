@@ -213,7 +213,7 @@ pub enum Exit {
     /// It was asked to stop.
     #[display("{}", match unregistered {
         true => "stopped and unregistered",
-        false => "stopped; the name cluster was not reached, the registration expires",
+        false => "stopped; the unregistration was not confirmed, so the registration expires",
     })]
     Stopped {
         /// Whether the name cluster acknowledged that the registration is gone; else it expires.

@@ -73,8 +73,8 @@ pub struct RemotingConfig {
     /// [default: only the hosts that the broker connects from]. For brokers behind a load balancer or NAT
     #[arg(long, value_name = "NETWORK,…", value_delimiter = ',')]
     pub probe_networks: Vec<Network>,
-    /// The maximum number of connections to --remoting-addr; at the limit, a new one replaces that of
-    /// the client that has been silent longest, if it has been silent for at least 2s
+    /// The maximum number of connections to --remoting-addr; at the limit, a new one replaces those of
+    /// the clients that have been silent longest, and for at least 2s (up to 1/64 of this number at once)
     #[arg(id = "remoting_connections", long = "remoting-connections-max", value_name = "N",
           default_value = "10000", value_parser = count(1..))]
     pub connections: usize,
@@ -243,7 +243,7 @@ impl NodeConfig {
         )?;
         for (field, value) in [
             ("proposals-in-flight", limits.proposals_in_flight),
-            ("registration-bytes", limits.registration_bytes),
+            ("registration-bytes-max", limits.registration_bytes),
             ("connections", limits.connections),
             ("remoting-connections", self.remoting.connections),
             ("remoting-in-flight", self.remoting.requests_in_flight),

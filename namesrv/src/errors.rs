@@ -98,7 +98,8 @@ pub enum ServiceError {
     Superseded { highest: Claim },
     /// Another live process holds this identity at another address.
     #[error(
-        "this identity is alive at {address}; stop that process, or replace it with --takeover (in HTTP: takeover=true)"
+        "this identity is alive at {address}; stop that process, or replace it with --takeover (in HTTP: takeover=true); \
+         a group's master is replaced only by an election"
     )]
     LiveElsewhere { address: String },
     #[error("this broker name is registered in cluster {cluster}; choose another name")]

@@ -45,7 +45,7 @@ impl NumberTaken {
         if alive.contains(id) {
             return format!(
                 "replica {id} of cluster {cluster} is alive at {peer}, so the number {id} is taken. Choose \
-                 one that was never used before in this cluster: start this replica with --join \
+                 one above all that this cluster has used: start this replica with --join \
                  --node-id N, then `signpost cluster add N <peer address>` and `signpost cluster promote N`"
             );
         }
@@ -67,7 +67,7 @@ impl NumberTaken {
              and nobody answers with that disk at {peer}. If that disk is only not mounted: mount it, and start \
              this replica again. If it was wiped or lost, this replica has forgotten its votes, and must \
              not vote again. To replace it: `signpost cluster remove {id}`, start it with --join under a \
-             number never used before (say --node-id N), then `signpost cluster add N <peer address>` and \
+             number above all used so far (--node-id N), then `signpost cluster add N <peer address>` and \
              `signpost cluster promote N`{without_leader}"
         )
     }
@@ -144,8 +144,8 @@ fn step_beside_cluster(config: &Config, my_disk: Uuid, member: &ReplicaInfo) -> 
             "to be added to cluster {cluster} (signpost cluster add {my_id} <peer address>)"
         )),
         None => BootstrapStep::Refuse(format!(
-            "cluster {cluster} was bootstrapped without replica {my_id}. To add it, start it with \
-             --join under a number never used before, then `signpost cluster add` and `promote`"
+            "cluster {cluster} exists already, and has no replica {my_id}. To add it, start it with \
+             --join under a number above all used so far, then `signpost cluster add` and `promote`"
         )),
     }
 }

@@ -19,7 +19,7 @@ pub(super) fn status(status: &AccessStatus) -> String {
         }
         AccessMode::Enforced => "what is not allowed is refused",
     };
-    let reads = if *anonymous_reads { "may read" } else { "may not read" };
+    let reads = if *anonymous_reads { "may read" } else { "may not read in the mode enforced" };
     let signed = match broker_key {
         Some(access_key) => format!("are signed as {access_key}"),
         None => "are not signed".to_owned(),

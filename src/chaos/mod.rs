@@ -125,7 +125,7 @@ async fn break_one(
 async fn run_series(options: &ChaosArgs, format: Format) -> Result<u8, Failure> {
     let planned = planned_runs(options)?;
     if options.history.is_some() {
-        output::complain("--history is ignored: it holds one run, and --scenario all makes many");
+        output::complain("--history is ignored: it is not kept with --seeds or --scenario all");
     }
     // A run refuses a used directory, so each series gets a new one.
     let series = format!("series-{:08x}", uuid::Uuid::new_v4().as_fields().0);

@@ -30,7 +30,7 @@ enum ClusterAction {
     Members,
     /// Adds a replica that was started with --join, as a learner
     Add {
-        /// The replica's number, never used before in this cluster
+        /// The replica's number, above all that this cluster has ever had
         id: u64,
         /// The address at which other replicas reach it, HOST:PORT
         #[arg(value_parser = parse_host_port)]
@@ -59,7 +59,8 @@ enum ClusterAction {
         /// The replica's number
         id: u64,
     },
-    /// Makes the replica that receives the call save a snapshot of its tables and shorten its log
+    /// Makes the replica that receives the call save a snapshot of its tables, and shorten its log to
+    /// --log-keep entries
     Snapshot,
     /// Lists the alarms
     Alarms,

@@ -23,7 +23,7 @@ pub(crate) struct ClusterAccess {
     #[command(flatten)]
     pub(crate) tls: TlsOptions,
     /// File with a token that identifies the caller: a credential's token, or one replica's admin token
-    /// (its <data-dir>/admin-token); with an admin token, the call goes to the replica that accepts it
+    /// (its <data-dir>/admin-token); with an admin token, that replica must be among the addresses given
     #[arg(long, global = true, value_name = "FILE")]
     token_file: Option<PathBuf>,
 }

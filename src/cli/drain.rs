@@ -31,7 +31,7 @@ pub(crate) struct DrainArgs {
     #[arg(long, value_name = "TEXT")]
     reason: Option<String>,
     /// Drain even if the broker has the last writable queues of a topic (sends will fail), or queues of
-    /// an ordered or static topic (producers will still send to it)
+    /// a static topic or of one with an order configuration (producers will still send to it)
     #[arg(long, switch = false)]
     force: bool,
     /// End the broker's drain now

@@ -26,7 +26,7 @@ const BROKERS_NAMED: usize = 5;
 /// Shows the last changes of brokers, topics, KV configuration, access control and members
 ///
 /// Each line has the log index, the time (UTC), what has happened, and who has asked for it. Replicas
-/// remember the last 10,000 changes.
+/// remember up to 10,000 changes.
 #[derive(Debug, Args)]
 pub(crate) struct HistoryArgs {
     #[command(flatten)]

@@ -24,7 +24,7 @@ pub(crate) struct RouteArgs {
     /// Ask this replica only; with --watch, other members take over when it fails
     #[arg(long, value_name = "URL")]
     replica: Option<String>,
-    /// Go on showing the route whenever it changes, until Ctrl-C
+    /// Go on showing the route whenever it changes, until Ctrl-C; this ignores --consistency, and needs no quorum
     #[arg(long)]
     watch: bool,
 }

@@ -26,7 +26,8 @@ enum TopicAction {
     Create(Create),
     /// Deletes a topic, with its messages, from the routes and from its brokers
     ///
-    /// Brokers that cannot be reached are listed. They delete the topic when they are back.
+    /// Registered brokers that cannot be reached are listed, and delete the topic when they are back. If
+    /// all its brokers have stopped or expired, nothing is deleted: delete it again when they are back.
     Delete {
         /// The topic
         topic: String,

@@ -41,7 +41,7 @@ use crate::stop;
 /// Sends messages to a topic; the first message creates the topic on brokers that allow this
 ///
 /// Exit codes: 0 all messages were sent, 1 some definitely failed or the command was stopped before the
-/// end of its input file, 2 for some it is unknown whether the broker has them, 64 wrong options.
+/// end of --count or of its input file, 2 for some it is unknown whether the broker has them, 64 wrong options.
 #[derive(Debug, Args)]
 // Here --key is the key of a message.
 #[command(mut_arg("tls_key", |arg| arg.visible_alias(None::<&'static str>)))]
@@ -111,7 +111,8 @@ pub(crate) struct ProduceArgs {
     #[arg(long, value_name = "DURATION", value_parser = parse_duration,
           default_value = format!("{:?}", ProducerConfig::default().attempt_timeout))]
     pub(crate) attempt_timeout: Duration,
-    /// Attempts after the first. While the topic has no master, as during a failover, a send fails at once
+    /// Attempts after the first. While the topic has no master, as during a failover, a send fails at once;
+    /// but with --order-key it is tried again until --send-timeout
     #[arg(long, value_name = "N", default_value_t = ProducerConfig::default().retries)]
     pub(crate) retries: u32,
 }

@@ -28,8 +28,9 @@ const LOOKUP_PATIENCE: Duration = Duration::from_secs(2);
 /// Runs an embedded broker, which registers itself once and renews its lease
 ///
 /// Messages are on disk when they are acknowledged (see --flush). Restart a broker with the same
-/// options. Exit codes: 0 stopped as asked, 1 could not start, 3 cannot go on (another process took
-/// over this name and id, or the log is damaged: its last log line says what to do), 64 wrong options.
+/// options. Exit codes: 0 stopped as asked, 1 could not start or has failed (a restart may help),
+/// 3 cannot go on (another process took over this name and id, or the log is damaged: its last log line
+/// says what to do), 64 wrong options.
 #[derive(Debug, Args)]
 pub(crate) struct BrokerArgs {
     #[command(flatten)]

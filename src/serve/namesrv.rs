@@ -45,8 +45,8 @@ pub(crate) const PEER_PORT: u16 = 7876;
 ///
 /// Start every replica with the same --cluster-id and --peers, in any order; they bootstrap the
 /// cluster together. Restart a replica with the same options. Exit codes: 0 stopped as asked,
-/// 1 could not start, 3 cannot go on (wiped, refused by its cluster, or damaged: its last log line
-/// says what to do), 64 wrong options.
+/// 1 could not start or has failed (a restart may help), 3 cannot go on (wiped, refused by its cluster,
+/// or damaged: its last log line says what to do), 64 wrong options.
 #[derive(Debug, Args)]
 pub(crate) struct NamesrvArgs {
     /// Number of this replica, at least 1; never reuse it for another replica

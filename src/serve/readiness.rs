@@ -45,8 +45,8 @@ pub(super) async fn tell_when_ready(
     if is_reachable && service.is_open() {
         tracing::warn!(
             "access control is off: whoever reaches this replica may change routes and register brokers, as with \
-             RocketMQ's own name server; to change that, run `signpost cluster finish-upgrade`, `signpost access add` \
-             and `signpost access mode observe` (docs/SECURITY.md)"
+             RocketMQ's own name server; to change that, run `signpost cluster finish-upgrade`, `signpost access add`, \
+             `signpost access mode observe`, and then `mode enforced` (docs/SECURITY.md)"
         );
     }
     tell_systemd("ready", true).await;

@@ -73,7 +73,7 @@ impl ConnectionSlots {
             tracing::warn!(
                 connections = self.limit,
                 "all connections that --connections-max allows are open: new ones wait, and are refused after {} s; \
-                 health checks, operators and heartbeats are still answered",
+                 health checks, `signpost status` and heartbeats of leases are still answered",
                 WAIT_MAX.as_secs()
             );
         }

@@ -59,7 +59,7 @@ pub(super) fn topic_form(fields: &Fields, tables: &RouteTables) -> Markup {
         }
         fieldset {
             legend { "On each broker" }
-            p.dim { "What is empty stays as it is. A new topic has 16 queues." }
+            p.dim { "What is empty stays as it is, but queues to read rise to those to write. A new topic has 16 queues." }
             div.row { (queues("Queues to write", "write")) (queues("Queues to read", "read")) }
             div.row {
                 (choice("Permission", "perm", &[("6", permission(6)), ("4", permission(4)), ("2", permission(2))]))
