@@ -15,15 +15,13 @@ pub(super) struct Failures {
     unknown: Option<Cause>,
     /// The reason of the last attempt that got no answer.
     silence: Option<String>,
-    /// The last answer with status 403.
-    denial: Option<String>,
 }
 
 impl Failures {
     /// No attempt has been made yet.
     pub(super) fn new() -> Self {
         let cause = Cause::Unreachable("the call's deadline is zero".to_owned());
-        Self { cause, unknown: None, silence: None, denial: None }
+        Self { cause, unknown: None, silence: None }
     }
 
     /// Adds a failed attempt. `maybe_done` says whether it was a write that may have been executed.
@@ -33,10 +31,6 @@ impl Failures {
         }
         if let Cause::Unreachable(why) | Cause::NoAnswer(why) = &cause {
             self.silence = Some(why.clone());
-        }
-        if matches!(&cause, Cause::Refused { problem, .. } if problem.status == StatusCode::FORBIDDEN)
-        {
-            self.denial = Some(cause.to_string());
         }
         if weight(&cause) >= weight(&self.cause) {
             self.cause = cause;
@@ -51,24 +45,20 @@ impl Failures {
         }
     }
 
-    /// Whether every replica that answered rejects the caller or does not know the call. Then a retry is useless.
+    /// Whether a retry is useless: a replica with a quorum denies the call, or none knows both caller and call.
     pub(super) fn is_final(&self) -> bool {
-        matches!(&self.cause, Cause::Refused { problem, .. } if matches!(problem.status, 401 | 403 | 404))
+        let Cause::Refused { problem, .. } = &self.cause else { return false };
+        matches!(problem.status, 401 | 403 | 404) && problem.reason.as_deref() != Some("behind")
     }
 
     /// The error of a call that ends without an answer.
     pub(super) fn given_up(mut self) -> CallError {
-        let is_final = self.is_final();
-        if let Cause::Refused { problem, .. } = &mut self.cause {
-            if is_final && let Some(why) = self.silence {
-                let what = if problem.status == StatusCode::NOT_FOUND { "call" } else { "caller" };
-                let may_be = "may be known to a replica that did not answer";
-                problem.detail.push_str(&format!("; the {what} {may_be} ({why})"));
-            } else if !is_final && let Some(denial) = self.denial {
-                problem
-                    .detail
-                    .push_str(&format!("; the caller may also lack the right ({denial})"));
-            }
+        if let (true, Some(why), Cause::Refused { problem, .. }) =
+            (self.is_final(), &self.silence, &mut self.cause)
+        {
+            let what = if problem.status == StatusCode::NOT_FOUND { "call" } else { "caller" };
+            let may_be = "may be known to a replica that did not answer";
+            problem.detail.push_str(&format!("; the {what} {may_be} ({why})"));
         }
         self.unknown.map_or(CallError::Failed(self.cause), CallError::Unknown)
     }
@@ -97,11 +87,11 @@ fn weight(cause: &Cause) -> u8 {
             Some(_) if problem.status == StatusCode::UNAUTHORIZED => 3,
             // The token may be valid only here. A replica that knows the call and accepts the token explains more.
             Some("no-such-path") => 4,
-            // This replica knows the caller and the call, but it may lag behind, and not know a new right.
-            Some(_) if problem.status == StatusCode::FORBIDDEN => 5,
             // The refusal is final.
             Some("refused" | "cluster-version") => 7,
-            Some(_) => 6,
+            // This replica knows the caller's present rights, so waiting for another one is useless.
+            Some("denied") => 6,
+            Some(_) => 5,
         },
     }
 }
@@ -149,19 +139,6 @@ mod tests {
             (vec![&other, &dead], &dead),
         ] {
             assert_eq!(given_up(&attempts), CallError::Failed(told.clone()));
-        }
-    }
-
-    #[test]
-    fn a_denial_ends_a_call_only_if_no_other_replica_may_admit_the_caller() {
-        let (denied, leader) = (refused(403, "denied"), refused(503, "no-leader"));
-        let (token, outdated) = (refused(401, "unauthorized"), refused(404, "no-such-path"));
-        for (other, status) in [(&leader, 503), (&token, 403), (&outdated, 403)] {
-            for attempts in [[&denied, other], [other, &denied]] {
-                let error = given_up(&attempts);
-                assert_eq!(error.status(), Some(status), "{attempts:?}");
-                assert_eq!(error.to_string().matches("(denied)").count(), 1, "{error}");
-            }
         }
     }
 

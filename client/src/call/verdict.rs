@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use hyper::{StatusCode, header};
 
-use super::{Request, RequestKind};
+use super::{QUORUM_AGE_MAX_MS, Request, RequestKind};
 use crate::connection::RawAnswer;
 use crate::outcome::{CallError, Cause, Freshness};
 use crate::session::AnswerHistory;
@@ -89,6 +89,13 @@ pub(super) fn judge(
         && !request.path.split('/').skip(1).any(str::is_empty);
     if is_outdated {
         OUTDATED.clone_into(&mut problem.detail);
+    }
+    let may_lag = raw.freshness.quorum_age_ms.is_none_or(|age_ms| age_ms > QUORUM_AGE_MAX_MS);
+    if may_lag && problem.reason.as_deref() == Some("denied") {
+        problem.reason = Some("behind".to_owned());
+        problem
+            .detail
+            .push_str("; but this replica has no quorum, and may not know of a new right");
     }
     let other_history = problem.conflict() == Some(Conflict::OtherHistory);
     // Other refusals of a membership change may be temporary. Replicas of all releases use these words.
