@@ -21,6 +21,9 @@ struct ReplicaList {
     /// The replicas in the broker's configuration at the time when it learnt of `replicas`.
     given: Vec<String>,
     replicas: Vec<String>,
+    /// The uuid of their cluster.
+    #[serde(default)]
+    cluster: Option<String>,
 }
 
 /// Tells the client of the replicas that were known before the restart. The future keeps the file up to date, for ever.
@@ -30,12 +33,13 @@ pub(crate) fn remember(path: PathBuf, client: Client) -> io::Result<impl Future<
     // A broker that was given other replicas is meant to join another cluster. It must not return to the former cluster
     // when the new one cannot be reached.
     if given.iter().any(|one| on_disk.given.contains(one) || on_disk.replicas.contains(one)) {
-        client.add_known_members(&on_disk.replicas);
+        client.add_known_members(on_disk.cluster.clone(), &on_disk.replicas);
     }
     Ok(async move {
         loop {
             sleep(LOOK_INTERVAL).await;
-            let now = ReplicaList { given: given.clone(), replicas: client.replicas() };
+            let cluster = client.history().borrow().cluster.clone().or(on_disk.cluster.clone());
+            let now = ReplicaList { given: given.clone(), replicas: client.replicas(), cluster };
             if now == on_disk {
                 continue;
             }

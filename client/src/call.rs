@@ -7,6 +7,7 @@
 //! | sent, no answer; 504 and other 5xx | next replica | next replica | **unknown** |
 //! | 503, 421, 429 of a proxy | next replica | next replica | **unknown** |
 //! | 401, 403 of a replica to a token or certificate | each replica once | each replica once | each replica once |
+//! | 403 of a replica without a quorum | next replica | next replica | next replica |
 //! | 404 of a replica whose release lacks the call | each replica once | each replica once | each replica once |
 //! | 503 `refused` about access control, an upgrade, a drain, a group, or a non-member | failed | failed | failed |
 //! | other 4xx | failed | failed | failed |
@@ -206,7 +207,9 @@ impl Shared {
             Floor::Seen => seen,
             Floor::Sent(least) => seen.max(least),
         };
-        let built = self.build(request, &endpoint.authority, &history, floor, deadline);
+        let required = self.required_cluster(&endpoint.authority);
+        let cluster = required.as_deref().or(history.cluster.as_deref());
+        let built = self.build(request, &endpoint.authority, cluster, floor, deadline);
         let outgoing = match built {
             Ok(outgoing) => outgoing,
             Err(error) => {
@@ -226,6 +229,13 @@ impl Shared {
         });
         let attempt = endpoint.attempt(&self.dialer, &self.options, outgoing, deadline).await;
         scopeguard::ScopeGuard::into_inner(abandoned);
+        // Another cluster has not executed the request, because the request names the required one.
+        let attempt = attempt.and_then(|raw| match (&required, &raw.freshness.cluster) {
+            (Some(required), Some(other)) if required != other => {
+                Err(Cause::Unreachable(format!("{} is in another cluster", endpoint.authority)))
+            }
+            _ => Ok(raw),
+        });
         let raw = match attempt {
             Ok(raw) => raw,
             Err(cause) => {
@@ -247,6 +257,14 @@ impl Shared {
         verdict
     }
 
+    /// The cluster that must answer at this address, unless the user has given the address. From this machine, a member's
+    /// address may lead to another cluster, for example a loopback address that was learnt through a tunnel.
+    fn required_cluster(&self, authority: &str) -> Option<String> {
+        let present = self.history.borrow().cluster.clone();
+        let replicas = self.replicas.lock();
+        present.or(replicas.former_cluster.clone()).filter(|_| replicas.is_member_only(authority))
+    }
+
     /// Makes a single attempt at this replica. Its time limit is the attempt timeout plus the request's `wait`.
     pub(crate) async fn attempt_once(
         &self,
@@ -265,7 +283,7 @@ impl Shared {
         &self,
         request: &Request,
         authority: &str,
-        history: &History,
+        cluster: Option<&str>,
         floor: u64,
         deadline: Instant,
     ) -> Result<HttpRequest<Full<Bytes>>, hyper::http::Error> {
@@ -284,7 +302,7 @@ impl Shared {
             .uri(target)
             .header(header::HOST, authority)
             .header(headers::DEADLINE_MS, left.as_millis().max(1).to_string());
-        if let Some(cluster) = &history.cluster {
+        if let Some(cluster) = cluster {
             builder = builder.header(headers::CLUSTER, cluster);
         }
         if !request.body.is_empty() {

@@ -32,6 +32,8 @@ pub(crate) struct Replicas {
     next_number: usize,
     preferred: usize,
     pub(crate) follows_members: bool,
+    /// The uuid of the cluster whose members were added before this client had an answer.
+    pub(crate) former_cluster: Option<String>,
     /// The membership that the client knows: the cluster's uuid, and the log index.
     membership: (Option<String>, u64),
     /// The client must not ask for the members again before this time.
@@ -72,6 +74,12 @@ impl Replicas {
     /// All addresses, removed replicas included.
     pub(crate) fn authorities(&self) -> Vec<String> {
         self.list.iter().map(|replica| replica.endpoint.authority.clone()).collect()
+    }
+
+    /// Whether the client knows this address only from the membership.
+    pub(crate) fn is_member_only(&self, authority: &str) -> bool {
+        // An address that is no longer listed was a member's, because given ones stay.
+        self.list.iter().all(|it| it.is_member_only || it.endpoint.authority != authority)
     }
 
     /// The best replica that is not in `tried`. `None` means that all have been tried.

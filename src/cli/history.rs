@@ -57,6 +57,9 @@ pub(crate) struct HistoryArgs {
 /// Shows the changes, and with `--follow` all later ones.
 pub(crate) async fn run(options: &HistoryArgs, format: Format) -> Result<u8, Failure> {
     let (client, freshness) = (options.target.client()?, options.freshness);
+    if options.follow {
+        client.follow_members();
+    }
     let query = EventQuery {
         after: options.after,
         limit: Some(options.limit),

@@ -106,6 +106,7 @@ impl QueueReader {
     /// Follows these queues and all that are added: over restarts of brokers and replicas, and to a broker's new
     /// address. It runs until its task is aborted.
     pub(super) async fn follow(self, names: Names, topic: String, mut queues: Vec<Queue>) {
+        names.follow_members();
         let mut masters = BTreeMap::<String, Arc<Mutex<Master>>>::new();
         let (mut known, mut reading, mut was_denied) = (BTreeSet::new(), JoinSet::new(), false);
         // With `--from latest`, a queue that is found later is read from the time at which this command started.

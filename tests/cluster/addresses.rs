@@ -127,14 +127,23 @@ async fn brokers_and_clients_outlive_all_replicas_that_they_were_given() {
 }
 
 #[tokio::test]
-async fn a_broker_that_was_given_one_replica_outlives_it_in_a_cluster_that_has_never_changed() {
-    let cluster = Cluster::start(Settings::ttl(Duration::from_secs(6))).await;
+async fn whoever_was_given_one_replica_outlives_it_in_a_cluster_that_has_never_changed() {
+    let (cluster, _broker) = Cluster::with_broker(Settings::ttl(Duration::from_secs(6))).await;
+    cluster.produce_once("orders --count 1").await;
     let client = cluster.client_at(1, Default::default());
-    let keeper = keep(client.clone(), "broker-a", &[]).await;
+    let keeper = keep(client.clone(), "broker-b", &[]).await;
     until_true("it knows the members", || client.replicas().len() == 3).await;
+    let options = format!("--follow --namesrv {} --log signpost_client=debug", cluster.http(1));
+    let [mut history, mut consume] = [("history", ""), ("consume", "orders")]
+        .map(|(name, topic)| cluster.spawn(name, &format!("{name} {topic} {options}")));
+    for follower in [&mut history, &mut consume] {
+        follower.says("the members of the name cluster").await;
+    }
     cluster.kill(1);
     renewed(&keeper, 2).await;
     assert_eq!(keeper.status().borrow().registrations, 1, "its lease never ended");
+    cluster.put("later", "value").await;
+    history.says("later").await;
 }
 
 #[tokio::test]

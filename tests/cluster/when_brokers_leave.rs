@@ -105,7 +105,7 @@ async fn embedded_brokers_while_one_replica_is_down() {
 
 async fn embedded_rows(one_dies: bool) {
     // Half of the brokers are killed or frozen, so one more that renews late would trigger the mass-expiry brake.
-    let settings = Settings::ttl(EMBEDDED_TTL).option("brake-share", "1.0");
+    let settings = Settings::ttl(EMBEDDED_TTL).option("brake-share", "1.0").hidden();
     let mut cluster = Cluster::start(settings).await;
     let proxy = Proxy::start(&cluster.http_servers()).await;
     let mut rows = Vec::new();

@@ -84,6 +84,11 @@ impl Settings {
         self.option("close-grace", "0s")
     }
 
+    /// Nobody listens at the HTTP addresses that the replicas advertise, so a client cannot go around a proxy.
+    pub(crate) fn hidden(self) -> Self {
+        self.option("http-advertise", "127.0.0.1:1")
+    }
+
     /// With a certificate for each replica. Their ports serve TLS and plain text then.
     pub(crate) fn certified(self, certificates: &Certificates) -> Self {
         Self { certificates: Some(certificates.clone()), ..self }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use signpost_client::Client;
 use signpost_client::types::{GroupRoles, Join, MemberLog, MemberProgress};
 use tokio::sync::Notify;
@@ -20,6 +21,10 @@ use crate::store::read::Reader;
 const AGAIN: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
 /// The pause after a heartbeat that has failed.
 const HEARTBEAT_AGAIN: Duration = Duration::from_millis(200);
+
+/// By node id, the lock of the one task that sends heartbeats to a replica. Two addresses may lead to the same replica,
+/// which would take heartbeats on alternating connections for those of a member that keeps reconnecting.
+type Turns = Mutex<HashMap<Option<u64>, Arc<tokio::sync::Mutex<()>>>>;
 
 /// What a member needs to talk to the controller.
 pub(super) struct ControllerLink {
@@ -79,6 +84,7 @@ impl ControllerLink {
     /// count as the master, and must not appear to be alive.
     pub(super) async fn send_heartbeats(self: Arc<Self>) {
         let (mut tasks, mut by_replica) = (JoinSet::new(), HashMap::<String, AbortHandle>::new());
+        let turns = Arc::<Turns>::default();
         loop {
             let replicas = self.client.replicas();
             let gone = by_replica.extract_if(|replica, _| !replicas.contains(replica));
@@ -91,20 +97,33 @@ impl ControllerLink {
             }
             for replica in replicas {
                 by_replica.entry(replica).or_insert_with_key(|replica| {
-                    tasks.spawn(self.clone().send_heartbeats_to(self.client.of_replica(replica)))
+                    let replica = self.client.of_replica(replica);
+                    tasks.spawn(self.clone().send_heartbeats_to(replica, turns.clone()))
                 });
             }
             sleep(AGAIN.1).await;
         }
     }
 
-    async fn send_heartbeats_to(self: Arc<Self>, replica: Client) {
+    async fn send_heartbeats_to(self: Arc<Self>, replica: Client, turns: Arc<Turns>) {
         // The call is repeated here, each time with the present end of the log.
         let (replica, member) = (replica.with_timeout(AGAIN.1), self.data_dir.broker());
         let (mut known, mut is_refused) = (None::<GroupRoles>, false);
+        let (mut turn, history) = (None, self.client.history());
         loop {
             let progress = MemberProgress { log: self.log(), known: known.take() };
             match replica.report_progress(&member, &progress).await {
+                // The roles of another cluster are not this group's. But after a restore it is the own cluster that has
+                // another uuid, which this call then shows.
+                Ok(answer) if answer.freshness.cluster != history.borrow().cluster => {
+                    tracing::debug!(
+                        at = answer.freshness.replica,
+                        "a heartbeat was answered by another cluster"
+                    );
+                    turn = None;
+                    let _ = self.client.cluster_status().await;
+                    sleep(AGAIN.1).await;
+                }
                 Ok(answer) => {
                     let roles = answer.value;
                     if roles.master.is_none() || !roles.members.contains(&member.id) {
@@ -112,8 +131,15 @@ impl ControllerLink {
                     }
                     self.replication.learn(roles.clone());
                     (known, is_refused) = (Some(roles), false);
+                    let node = answer.freshness.node;
+                    turn.take_if(|(held_for, _)| *held_for != node);
+                    if turn.is_none() {
+                        let lock = turns.lock().entry(node).or_default().clone();
+                        turn = Some((node, lock.lock_owned().await));
+                    }
                 }
                 Err(error) => {
+                    turn = None;
                     if !is_refused && error.is_denied() {
                         tracing::warn!(%error, "a replica refuses this member's heartbeats");
                         is_refused = true;

@@ -16,14 +16,15 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(10);
 
 impl Client {
     /// Adds replicas that were known in an earlier run ([`Client::replicas`]). The client asks them when the replicas that
-    /// it was given are gone. Invalid addresses are ignored.
-    pub fn add_known_members<I: IntoIterator<Item: AsRef<str>>>(&self, members: I) {
-        let members = members.into_iter().filter_map(|member| parse_replica(member.as_ref()).ok());
+    /// it was given are gone, and only as replicas of the cluster with this uuid. Invalid addresses are ignored.
+    pub fn add_known_members(&self, cluster: Option<String>, members: &[String]) {
+        self.shared.replicas.lock().former_cluster = cluster;
+        let members = members.iter().filter_map(|member| parse_replica(member).ok());
         members.for_each(|member| self.shared.replicas.lock().add(member, true));
     }
 
     /// Tracks the membership even if only one replica was given. For callers that may outlive the given replicas.
-    pub(crate) fn follow_members(&self) {
+    pub fn follow_members(&self) {
         self.shared.replicas.lock().follows_members = true;
     }
 

@@ -66,6 +66,7 @@ pub(super) struct Driver {
 
 impl Driver {
     pub(super) async fn run(mut self) {
+        let mut history = self.client.history();
         loop {
             let now = self.origin.elapsed();
             match self.lease.step(now) {
@@ -87,6 +88,10 @@ impl Driver {
                     tokio::select! {
                         () = sleep_until(until) => {}
                         Some(command) = self.inbox.recv() => self.obey(command),
+                        // Another call of this client has found that the cluster was restored or replaced.
+                        Ok(()) = history.changed() => if history.borrow().cluster != self.registered_in {
+                            self.lease.renew_at_once();
+                        },
                         () = self.client.keep_looking_for_members() => {}
                     }
                 }

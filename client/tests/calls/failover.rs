@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hyper::Method;
+use signpost_client::types::headers;
 use signpost_client::{CallError, Cause, Client, Dial, Dialing, Options, ReadMode};
 use signpost_testkit::assert_contains;
 use signpost_testkit::name_cluster::{FakeCluster, Mode, Scripted};
@@ -226,6 +227,43 @@ async fn other_members_are_asked_if_the_given_replica_has_restarted_without_a_qu
     fake.script(0, (0..1_000).map(|_| Scripted::problem(503, "")));
     let answer = client.route("t", ReadMode::Linearizable).await.expect("the other one answers");
     assert_eq!(answer.freshness.replica, "r1:1");
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_given_address_leads_to_another_cluster() {
+    let fake = cluster_with_route(2);
+    fake.state().members = Some((0, vec![0, 1]));
+    let client = client_of(&fake, &["r0:1"]);
+    let _watch = client.watch(["t"], Default::default()).expect("it follows the members");
+    sleep(Duration::from_secs(3)).await;
+    let (before, restarted) = (client.history().borrow().clone(), client_of(&fake, &["r0:1"]));
+    restarted.add_known_members(before.cluster.clone(), &client.replicas());
+    fake.set_mode(0, Mode::Dead);
+    fake.begin_history("other");
+    for client in [&client, &restarted] {
+        let error = client.put_kv("n", "k", "v", None).await.expect_err("it is not our cluster");
+        assert!(error.is_definite(), "{error}");
+    }
+    let writes = fake.seen(&Method::PUT, "/v1/kv");
+    assert!(!writes.is_empty() && writes.iter().all(|write| write.cluster == before.cluster));
+    fake.set_mode(0, Mode::Up);
+    client.put_kv("n", "k", "v", None).await.expect("the given address decides");
+    assert_eq!(client.history().borrow().generation, before.generation + 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_denial_ends_a_call_only_if_its_replica_has_a_quorum() {
+    for (age_ms, first) in [("0", 0), ("0", 1), ("60000", 0), ("60000", 1)] {
+        let (fake, token) = (FakeCluster::new(2), Some("t".into()));
+        let mut denied = Scripted::problem(403, r#","reason":"denied""#);
+        denied.headers.push((headers::QUORUM_AGE_MS, age_ms.to_owned()));
+        fake.script(0, [denied]);
+        fake.script(1, [Scripted::problem(503, r#","reason":"no-leader""#)]);
+        let client =
+            fake.client_starting_at(first, Options { admin_token: token, ..Options::default() });
+        let status = client.remove_member(3).await.err().and_then(|error| error.status());
+        assert_eq!(status, (age_ms == "0").then_some(403), "{age_ms} ms, first to {first}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

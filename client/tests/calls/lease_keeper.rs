@@ -82,6 +82,20 @@ async fn registers_again_after_its_lease_was_lost_and_keeps_its_topics() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn it_registers_again_as_soon_as_any_call_of_its_client_finds_another_history() {
+    let (fake, options) =
+        (FakeCluster::new(1), LeaseOptions { incarnation: 7, takeover: false, seed: Some(1) });
+    let (client, registration) = (fake.client(Options::default()), crate::registration(1));
+    let keeper = LeaseKeeper::start(client.clone(), broker(), registration, options);
+    until(&keeper, |status| status.registrations == 1).await;
+    fake.begin_history("second");
+    let begun = Instant::now();
+    client.cluster_status().await.expect("it answers");
+    until(&keeper, |status| status.registrations == 2).await;
+    assert!(begun.elapsed() < Duration::from_secs(2), "{:?}", begun.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_refused_presence_makes_it_register_again_before_the_next_heartbeat_is_due() {
     let (fake, keeper) = registered(1).await;
     assert_eq!(fake.count(&Method::POST, "/presence"), 0, "it was not asked for");

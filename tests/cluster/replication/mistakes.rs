@@ -10,7 +10,7 @@ use tokio::net::{TcpListener, TcpStream};
 use super::{Settings, client, once, pair, pair_under};
 use crate::support::calls::messages;
 use crate::support::cluster::Cluster;
-use crate::support::group::{Member, TOPIC, led_by, send};
+use crate::support::group::{Member, NAME, TOPIC, insist, led_by, send};
 use crate::support::patient::{STEP_WITHIN, until, until_seen};
 use crate::support::process::copy_directory;
 use crate::support::program::Ended;
@@ -34,6 +34,33 @@ async fn members_tell_of_a_false_slave_an_ha_port_that_is_taken_and_a_master_of_
     third.start("--replicate async --ha-listen 127.0.0.1:0");
     third.process().says("this member has --replicate async, and its master sync").await;
     assert!(!slave.process().log().contains("this member has --replicate"));
+}
+
+/// The members learn the replica's advertised address too. A preferred member must keep one connection for 10 s.
+#[tokio::test]
+async fn a_preferred_member_takes_over_although_it_knows_a_replica_by_two_addresses() {
+    let mut cluster = Cluster::upgraded(Settings::single()).await;
+    let by_name = format!("--namesrv localhost:{}", cluster.http(1).port());
+    let [mut master, mut slave] = [(); 2].map(|()| Member::prepare(&mut cluster));
+    master.start(&by_name);
+    led_by(&cluster, master.address, 1).await;
+    slave.start(&by_name);
+    led_by(&cluster, master.address, 2).await;
+    cluster.signpost(&format!("groups prefer {NAME} --member 2")).await.ok();
+    led_by(&cluster, slave.address, 2).await;
+}
+
+#[tokio::test]
+async fn a_member_ignores_the_roles_of_another_cluster_at_a_replica_s_address() {
+    let (other, _master, slave) = pair_under(Settings::single(), "").await;
+    other.signpost(&format!("groups elect {NAME} --member 2")).await.ok();
+    led_by(&other, slave.address, 2).await;
+    let settings = Settings::single().option("http-advertise", other.http(1).to_string());
+    let mut cluster = Cluster::upgraded(settings).await;
+    let mut member = Member::prepare(&mut cluster);
+    member.start("--log info,signpost_broker::replication=debug");
+    member.process().says("a heartbeat was answered by another cluster").await;
+    insist(&client(), member.address, send(TOPIC, "", "it is still the master")).await;
 }
 
 #[tokio::test]

@@ -39,7 +39,6 @@ pub(crate) struct TestBroker {
 impl TestBroker {
     pub(crate) async fn start(cluster: &mut Cluster, name: &str, makes_topics: bool) -> Self {
         let address = cluster.port();
-        // A client that is given one address keeps to it, as with a load balancer.
         let proxies = [Proxy::start(&cluster.http_servers()).await, Proxy::start(&[address]).await];
         let process = launch(cluster, name, address, makes_topics, &proxies);
         Self { name: name.to_owned(), address, makes_topics, trouble: None, process, proxies }

@@ -68,7 +68,7 @@ pub(crate) struct Run {
 impl Run {
     /// Three replicas and three brokers.
     pub(crate) async fn start(seed: u64) -> Self {
-        let mut cluster = Cluster::start(Settings::ttl(LEASE)).await;
+        let mut cluster = Cluster::start(Settings::ttl(LEASE).hidden()).await;
         let mut brokers = Vec::new();
         for (name, makes_topics) in BROKERS.into_iter().zip([false, false, true]) {
             brokers.push(TestBroker::start(&mut cluster, name, makes_topics).await);
