@@ -86,7 +86,7 @@ pub(crate) struct Issue {
     /// New directory for the files [default: one in --authority, such as replica-1]
     #[arg(long, value_name = "DIR")]
     pub(crate) out: Option<PathBuf>,
-    /// How long the certificate is valid, in days
+    /// How long the certificate is valid, in days; it also ends with its authority, ten years after `init`
     #[arg(long, value_name = "N", default_value = "825",
           value_parser = clap::value_parser!(u16).range(1..))]
     pub(crate) days: u16,

@@ -82,7 +82,8 @@ pub struct BrokerConfig {
     /// With --replicate: refuse sends while fewer than this many members are in sync, the master included
     #[arg(long, value_name = "N", default_value = "1", value_parser = count(1..))]
     pub min_in_sync: usize,
-    /// With --replicate: a slave that lags for longer than this is removed from the in-sync set
+    /// With --replicate: a slave that lags for longer than this is removed from the in-sync set; if --min-in-sync
+    /// needs it, it stays, and sends are refused
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "3s")]
     pub slave_lag_max: Duration,
     /// With --replicate: where to serve slaves [default: --listen, with the next port]

@@ -45,7 +45,9 @@ pub struct RemotingConfig {
     /// How reads on --remoting-addr (by stock brokers, clients and tools) are answered
     #[arg(long = "remoting-reads", value_enum, default_value = "fallback", value_name = "HOW")]
     pub reads: RemotingReads,
-    /// How long a read on --remoting-addr waits for a quorum before it falls back or fails (see --remoting-reads)
+    /// The longest that a read on --remoting-addr waits for a quorum before it falls back or fails (see
+    /// --remoting-reads). It does so at once if there is no leader, and after about the MAX of --election-timeout
+    /// if no quorum answers: raise both
     #[arg(long = "remoting-read-patience", value_name = "DURATION", default_value = "300ms",
           value_parser = parse_duration)]
     pub read_patience: Duration,
@@ -53,8 +55,8 @@ pub struct RemotingConfig {
     /// so that it learns why.
     #[arg(skip = Duration::from_secs(4))]
     pub write_patience: Duration,
-    /// If a group has no master and allows acting masters, routes show its slave with the lowest id as
-    /// the master (RocketMQ's supportActingMaster)
+    /// If a group has no master and allows acting masters, routes on --remoting-addr (not those over HTTP) show its
+    /// slave with the lowest id as the master (RocketMQ's supportActingMaster)
     #[arg(long = "acting-masters", switch = false)]
     pub support_acting_master: bool,
     /// Tell the brokers of a group when its lowest broker id changes (RocketMQ's
@@ -242,11 +244,11 @@ impl NodeConfig {
             format!("a share above 0, up to 1, but it is {}", self.brake.share),
         )?;
         for (field, value) in [
-            ("proposals-in-flight", limits.proposals_in_flight),
+            ("proposals-max", limits.proposals_in_flight),
             ("registration-bytes-max", limits.registration_bytes),
-            ("connections", limits.connections),
-            ("remoting-connections", self.remoting.connections),
-            ("remoting-in-flight", self.remoting.requests_in_flight),
+            ("connections-max", limits.connections),
+            ("remoting-connections-max", self.remoting.connections),
+            ("remoting-in-flight-max", self.remoting.requests_in_flight),
         ] {
             require(value > 0, field, "at least 1")?;
         }
@@ -272,8 +274,8 @@ mod tests {
             ("call-timeout", |c| c.timings.call_timeout = Duration::from_secs(3600)),
             ("brake-share", |c| c.brake.share = f64::NAN),
             ("brake-share", |c| c.brake.share = 0.0),
-            ("connections", |c| c.limits.connections = 0),
-            ("remoting-in-flight", |c| c.remoting.requests_in_flight = 0),
+            ("connections-max", |c| c.limits.connections = 0),
+            ("remoting-in-flight-max", |c| c.remoting.requests_in_flight = 0),
             ("remoting-read-patience", |c| c.remoting.read_patience = Duration::ZERO),
         ];
         for (expected, spoil) in cases {
