@@ -1,6 +1,7 @@
 //! Replicas and brokers come back with their disks at other addresses, or are replaced. The disk decides the
 //! identity of a process, and replicas, brokers and clients find each other again.
 
+use std::process::Command;
 use std::time::Duration;
 
 use signpost_client::ReadMode;
@@ -11,6 +12,7 @@ use signpost_testkit::wait::{until, until_seen, until_true};
 use crate::support::brokers::{keep, register, renewed};
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::http;
+use crate::support::process::Process;
 use crate::support::program::signpost;
 
 const NOT_TOLD: &str = "no leader could be told where this replica is";
@@ -134,8 +136,12 @@ async fn whoever_was_given_one_replica_outlives_it_in_a_cluster_that_has_never_c
     let keeper = keep(client.clone(), "broker-b", &[]).await;
     until_true("it knows the members", || client.replicas().len() == 3).await;
     let options = format!("--follow --namesrv {} --log signpost_client=debug", cluster.http(1));
-    let [mut history, mut consume] = [("history", ""), ("consume", "orders")]
-        .map(|(name, topic)| cluster.spawn(name, &format!("{name} {topic} {options}")));
+    let [mut history, mut consume] =
+        [("history", ""), ("consume", "orders")].map(|(name, topic)| {
+            let mut command = Command::new(env!("CARGO_BIN_EXE_signpost"));
+            command.args(format!("{name} {topic} {options}").split_whitespace()).env_clear();
+            Process::start(name, command, &cluster.path(name))
+        });
     for follower in [&mut history, &mut consume] {
         follower.says("the members of the name cluster").await;
     }

@@ -36,15 +36,15 @@ async fn members_tell_of_a_false_slave_an_ha_port_that_is_taken_and_a_master_of_
     assert!(!slave.process().log().contains("this member has --replicate"));
 }
 
-/// The members learn the replica's advertised address too. A preferred member must keep one connection for 10 s.
+/// The slave learns the replica's advertised address too. A preferred member must keep one connection for 10 s.
 #[tokio::test]
 async fn a_preferred_member_takes_over_although_it_knows_a_replica_by_two_addresses() {
     let mut cluster = Cluster::upgraded(Settings::single()).await;
-    let by_name = format!("--namesrv localhost:{}", cluster.http(1).port());
     let [mut master, mut slave] = [(); 2].map(|()| Member::prepare(&mut cluster));
-    master.start(&by_name);
+    slave.namesrv = format!("localhost:{}", cluster.http(1).port());
+    master.start("");
     led_by(&cluster, master.address, 1).await;
-    slave.start(&by_name);
+    slave.start("");
     led_by(&cluster, master.address, 2).await;
     cluster.signpost(&format!("groups prefer {NAME} --member 2")).await.ok();
     led_by(&cluster, slave.address, 2).await;
