@@ -207,7 +207,7 @@ impl Shared {
             Floor::Seen => seen,
             Floor::Sent(least) => seen.max(least),
         };
-        let required = self.required_cluster(&endpoint.authority);
+        let required = self.required_cluster(&endpoint);
         let cluster = required.as_deref().or(history.cluster.as_deref());
         let built = self.build(request, &endpoint.authority, cluster, floor, deadline);
         let outgoing = match built {
@@ -259,10 +259,10 @@ impl Shared {
 
     /// The cluster that must answer at this address, unless the user has given the address. From this machine, a member's
     /// address may lead to another cluster, for example a loopback address that was learnt through a tunnel.
-    fn required_cluster(&self, authority: &str) -> Option<String> {
+    fn required_cluster(&self, endpoint: &Endpoint) -> Option<String> {
         let present = self.history.borrow().cluster.clone();
         let replicas = self.replicas.lock();
-        present.or(replicas.former_cluster.clone()).filter(|_| replicas.is_member_only(authority))
+        present.or(replicas.former_cluster.clone()).filter(|_| !replicas.is_given(endpoint.number))
     }
 
     /// Makes a single attempt at this replica. Its time limit is the attempt timeout plus the request's `wait`.

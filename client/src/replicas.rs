@@ -30,6 +30,8 @@ const MEMBERS_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) struct Replicas {
     list: Vec<Replica>,
     next_number: usize,
+    /// How many replicas the user has given. They have the first numbers.
+    given: usize,
     preferred: usize,
     pub(crate) follows_members: bool,
     /// The uuid of the cluster whose members were added before this client had an answer.
@@ -56,7 +58,7 @@ impl Replicas {
         let preferred = (start % authorities.len() as u64) as usize;
         let mut replicas = Self { preferred, ..Self::default() };
         authorities.into_iter().for_each(|authority| replicas.add(authority, false));
-        replicas
+        Self { given: replicas.next_number, ..replicas }
     }
 
     pub(crate) fn add(&mut self, authority: String, is_member_only: bool) {
@@ -76,10 +78,9 @@ impl Replicas {
         self.list.iter().map(|replica| replica.endpoint.authority.clone()).collect()
     }
 
-    /// Whether the client knows this address only from the membership.
-    pub(crate) fn is_member_only(&self, authority: &str) -> bool {
-        // An address that is no longer listed was a member's, because given ones stay.
-        self.list.iter().all(|it| it.is_member_only || it.endpoint.authority != authority)
+    /// Whether the user has given the replica with this number.
+    pub(crate) fn is_given(&self, number: usize) -> bool {
+        number < self.given
     }
 
     /// The best replica that is not in `tried`. `None` means that all have been tried.

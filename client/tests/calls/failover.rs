@@ -238,9 +238,16 @@ async fn only_a_given_address_leads_to_another_cluster() {
     sleep(Duration::from_secs(3)).await;
     let (before, restarted) = (client.history().borrow().clone(), client_of(&fake, &["r0:1"]));
     restarted.add_known_members(before.cluster.clone(), &client.replicas());
+    let (referred, mut removed) = (
+        client_of(&fake, &["r0:1"]),
+        Scripted::problem(421, r#","reason":"removed","peers":["r1:1"]"#),
+    );
+    removed.headers.push((headers::CLUSTER, fake.state().cluster.clone()));
+    fake.script(0, [removed]);
+    referred.cluster_status().await.expect("the replica that the removed one has named");
     fake.set_mode(0, Mode::Dead);
     fake.begin_history("other");
-    for client in [&client, &restarted] {
+    for client in [&client, &restarted, &referred] {
         let error = client.put_kv("n", "k", "v", None).await.expect_err("it is not our cluster");
         assert!(error.is_definite(), "{error}");
     }
