@@ -37,7 +37,7 @@ impl Stage {
     async fn run(&self, line: &str, answers: &[(u16, Value)]) -> Result<u8, Failure> {
         let answers = answers.iter().map(|(status, body)| Scripted {
             body: body.to_string(),
-            headers: vec![(headers::INDEX, "7".to_owned())],
+            headers: vec![(headers::INDEX, "7".into()), (headers::QUORUM_AGE_MS, "0".into())],
             ..Scripted::status(*status)
         });
         self.replica.script(0, answers);
