@@ -25,7 +25,10 @@ const FAILED: i32 = 1;
 
 #[tokio::test]
 async fn a_replica_whose_disk_was_full_comes_back_with_all_that_was_acknowledged() {
-    let cluster = Cluster::prepare(Settings::default().allow("File too large")).await;
+    // Openraft logs the second line if a question is waiting for its task when that fails.
+    let settings =
+        Settings::default().allow("File too large").allow("with_raft_state: rx recv error");
+    let cluster = Cluster::prepare(settings).await;
     let full = cluster.ids()[0];
     cluster.launch_by(full, small_disk::launcher(KIBIBYTES));
     cluster.start_all().await;
