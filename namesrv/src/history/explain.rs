@@ -106,6 +106,18 @@ fn newest_first(tables: &RouteTables) -> impl Iterator<Item = &Event> {
     tables.history().since(0).rev().map(|event| &**event)
 }
 
+/// The newest event that has changed the queues of this topic on this broker, or may have.
+pub(crate) fn last_change<'t>(
+    tables: &'t RouteTables,
+    topic: &str,
+    broker: &str,
+) -> Option<&'t Event> {
+    newest_first(tables).find(|event| match event.broker() {
+        Some(of) => of == broker && (event.names(topic) || event.is_cut()),
+        None => event.summary.may_put_on(broker) && event.names(topic),
+    })
+}
+
 fn of_drain(
     tables: &RouteTables,
     topic: &str,
@@ -147,12 +159,6 @@ fn of_queues(
 ) -> Vec<Finding> {
     let mut findings = Vec::new();
     let mut add = |cause, detail, event| findings.push(finding(cause, Some(broker), detail, event));
-    let last_change = || {
-        newest_first(tables).find(|event| match event.broker() {
-            Some(of) => of == broker && (event.names(topic) || event.is_cut()),
-            None => event.summary.may_put_on(broker) && event.names(topic),
-        })
-    };
     let QueueConfig { read_queues, write_queues, perm, .. } = *queues;
     if !tables.has_master(broker) {
         let left = newest_first(tables).find(|event| {
@@ -164,7 +170,7 @@ fn of_queues(
         let what = "which take no messages, and which only stock consumers read from";
         add("no-master", format!("{broker} has only slaves, {what}"), left);
     } else if perm & WRITE == 0 {
-        match last_change() {
+        match last_change(tables, topic, broker) {
             Some(wiped) if wiped.summary.action == Action::PermissionWiped => {
                 let detail = format!(
                     "the write permission of {broker} was wiped; `mqadmin addWritePerm`, or a restart of \

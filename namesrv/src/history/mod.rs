@@ -12,7 +12,7 @@ mod tests;
 use signpost_api as types;
 use signpost_raft::machine::Index;
 
-pub(crate) use self::explain::{FINDINGS_MAX, explain};
+pub(crate) use self::explain::{FINDINGS_MAX, explain, last_change};
 use crate::access::{ACCESS_VERSION, Caller, Identity};
 use crate::machine::View;
 use crate::routes::{Action, Event, RouteTables};

@@ -23,7 +23,7 @@ use crate::fake_log::{
     Decision, FakeLog, Proposals, Rounds, Scene, master, put_kv, queues, registration,
     secrets_key_file, stock_master, unregistration,
 };
-use crate::routes::command::{BrokerKey, Patch, Protocol, Register, RouteCommand};
+use crate::routes::command::{BrokerKey, Patch, Protocol, QueueConfig, Register, RouteCommand};
 
 /// What a broker was asked: request code, topic, queues to write.
 type Asked = (i32, String, Option<String>);
@@ -410,6 +410,24 @@ async fn an_absent_master_keeps_its_write_permission_and_gets_no_topic_that_was_
     scene.log.apply(unregistration(keys[1].clone()));
     scene.change("T", TopicChange::Delete).await.expect("deleted");
     assert_eq!(pending_put(), None);
+}
+
+#[tokio::test]
+async fn a_wiped_permission_is_not_stored_at_the_broker() {
+    let scene = Scene::new();
+    scene.log.apply(RouteCommand::Register(registration("a", 1, &["T", "read-only"])));
+    let brokers = [("a".to_owned(), QueueConfig { perm: 4, ..queues() })].into();
+    scene.log.apply(RouteCommand::PutTopic { topic: "read-only".into(), brokers });
+    let (cluster, broker_name) = (None, "a".to_owned());
+    scene.log.apply(RouteCommand::SetWritePermission { cluster, broker_name, writable: false });
+    for (topic, own_perm) in [("T", 6), ("read-only", 4)] {
+        for write_queues in [None, None, Some(2), Some(3)] {
+            scene.change(topic, put("a", write_queues)).await.expect("changed in the routes");
+            let routed = scene.tables().queue(topic, "a").unwrap().queues.perm;
+            let told = pending::of_topic(&scene.tables(), topic)["a"].put.clone().unwrap();
+            assert_eq!((routed, told.queues.perm), (4, own_perm), "{topic}: {write_queues:?}");
+        }
+    }
 }
 
 #[tokio::test]
