@@ -73,6 +73,8 @@ pub(crate) struct Shared {
     pub(crate) session: Mutex<Session>,
     pub(crate) history: watch::Sender<History>,
     pub(crate) jitter: Jitter,
+    /// In a client of one replica, the state of the client that it was made from.
+    pub(crate) parent: Option<Arc<Self>>,
 }
 
 impl Shared {
@@ -86,7 +88,7 @@ impl Shared {
         let jitter = Jitter::new(options.seed);
         let replicas = Mutex::new(Replicas::new(authorities, jitter.next()));
         let (session, history) = Default::default();
-        Self { options, token, dialer, replicas, session, history, jitter }
+        Self { options, token, dialer, replicas, session, history, jitter, parent: None }
     }
 
     /// Makes attempts until there is an answer, a final refusal, or the deadline has passed.
@@ -260,9 +262,14 @@ impl Shared {
     /// The cluster that must answer at this address, unless the user has given the address. From this machine, a member's
     /// address may lead to another cluster, for example a loopback address that was learnt through a tunnel.
     fn required_cluster(&self, endpoint: &Endpoint) -> Option<String> {
-        let present = self.history.borrow().cluster.clone();
-        let replicas = self.replicas.lock();
-        present.or(replicas.former_cluster.clone()).filter(|_| !replicas.is_given(endpoint.number))
+        let owner = self.parent.as_deref().unwrap_or(self);
+        let replicas = owner.replicas.lock();
+        if replicas.given.contains(&endpoint.authority) {
+            return None;
+        }
+        let former = replicas.former_cluster.clone();
+        drop(replicas);
+        owner.history.borrow().cluster.clone().or(former)
     }
 
     /// Makes a single attempt at this replica. Its time limit is the attempt timeout plus the request's `wait`.

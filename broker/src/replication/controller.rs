@@ -113,8 +113,8 @@ impl ControllerLink {
         loop {
             let progress = MemberProgress { log: self.log(), known: known.take() };
             match replica.report_progress(&member, &progress).await {
-                // The roles of another cluster are not this group's. But after a restore it is the own cluster that has
-                // another uuid, which this call then shows.
+                // At a given address, any cluster may answer. Its roles count only once the broker has switched to that
+                // cluster, as it must after a restore. The call for the status lets it find out.
                 Ok(answer) if answer.freshness.cluster != history.borrow().cluster => {
                     tracing::debug!(
                         at = answer.freshness.replica,

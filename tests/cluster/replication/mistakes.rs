@@ -51,15 +51,20 @@ async fn a_preferred_member_takes_over_although_it_knows_a_replica_by_two_addres
 }
 
 #[tokio::test]
-async fn a_member_ignores_the_roles_of_another_cluster_at_a_replica_s_address() {
-    let (other, _master, slave) = pair_under(Settings::single(), "").await;
+async fn a_member_does_not_join_or_obey_another_cluster_at_a_replica_s_address() {
+    let (other, mut former, slave) = pair_under(Settings::single(), "").await;
     other.signpost(&format!("groups elect {NAME} --member 2")).await.ok();
     led_by(&other, slave.address, 2).await;
+    // The other cluster would take a heartbeat of member 1 for that of its own member.
+    former.process().kill();
+    other.group(STEP_WITHIN, "member 1 is dead", |group| !group.members[0].alive).await;
     let settings = Settings::single().option("http-advertise", other.http(1).to_string());
     let mut cluster = Cluster::upgraded(settings).await;
     let mut member = Member::prepare(&mut cluster);
     member.start("--log info,signpost_broker::replication=debug");
-    member.process().says("a heartbeat was answered by another cluster").await;
+    member.process().says("another cluster").await;
+    let group = led_by(&other, slave.address, 1).await;
+    assert!(!group.members[0].alive, "the other cluster has taken the heartbeat: {group:?}");
     insist(&client(), member.address, send(TOPIC, "", "it is still the master")).await;
 }
 
