@@ -108,7 +108,7 @@ impl QueueReader {
     pub(super) async fn follow(self, names: Names, topic: String, mut queues: Vec<Queue>) {
         names.follow_members();
         let mut masters = BTreeMap::<String, Arc<Mutex<Master>>>::new();
-        let (mut known, mut reading, mut was_denied) = (BTreeSet::new(), JoinSet::new(), false);
+        let (mut known, mut reading, mut last_failure) = (BTreeSet::new(), JoinSet::new(), None);
         // With `--from latest`, a queue that is found later is read from the time at which this command started.
         let (mut begin, later) = match self.from {
             StartAt::Earliest => (StartFrom::First, StartFrom::First),
@@ -129,8 +129,11 @@ impl QueueReader {
             sleep(LOOK_INTERVAL).await;
             // Without an answer, and while the topic has no route, the queues stay as they were.
             match names.route(&topic, ReadMode::Local).await.map(|answer| answer.value) {
-                Ok(Some(route)) => (queues, was_denied) = (readable(&topic, &route), false),
-                Err(error) if error.is_denied() && !std::mem::replace(&mut was_denied, true) => {
+                Ok(Some(route)) => (queues, last_failure) = (readable(&topic, &route), None),
+                // An outage is reported once, and so is a denial that follows it.
+                Err(error)
+                    if last_failure.replace(error.is_denied()) != Some(error.is_denied()) =>
+                {
                     complain(format!("signpost: new queues and masters are not seen: {error}"));
                 }
                 _ => {}

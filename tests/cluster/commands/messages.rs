@@ -50,7 +50,7 @@ async fn following_goes_on_over_restarts_of_everybody_until_it_is_told_to_stop()
     let (mut cluster, mut broker) = Cluster::with_broker(Settings::default()).await;
     cluster.produce_once("orders --count 1 --body one").await;
 
-    let mut following = cluster.spawn("consume", "consume orders --follow -o json");
+    let mut following = cluster.spawn("consume", "consume orders --follow -o json --timeout 3s");
     let bodies_shown = async || {
         let text = following.log();
         let lines: Vec<&str> = text.lines().filter(|line| line.starts_with('{')).collect();
@@ -68,6 +68,7 @@ async fn following_goes_on_over_restarts_of_everybody_until_it_is_told_to_stop()
     until_shown(&["one", "two"]).await;
 
     cluster.kill_all();
+    until_true("it warns", || following.log().contains("masters are not seen")).await;
     cluster.start_all().await;
     broker.stop().await;
     broker = cluster.registered_broker("broker-a").await;
