@@ -102,7 +102,8 @@ impl Freshness {
         let unconfirmed =
             matches!(reason, Some("no-quorum" | "no-leader" | "leader-unreachable" | "behind"));
         let advice = "with --consistency local a replica answers by itself";
-        let would_help = unconfirmed && self.consistency != Some(Consistency::Local);
+        let would_help =
+            unconfirmed && !error.is_denied() && self.consistency != Some(Consistency::Local);
         if would_help { Failure::from(error).with_line(advice) } else { error.into() }
     }
 }
@@ -190,6 +191,25 @@ impl Target {
         match self.access.tls.is_given() {
             true => chosen.iter().map(|url| url.replacen("http:", "https:", 1)).collect(),
             false => chosen,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use signpost_client::Cause;
+    use signpost_client::types::Problem;
+
+    use super::*;
+
+    #[test]
+    fn a_local_read_is_not_suggested_to_a_caller_that_is_denied() {
+        for status in [503, 403] {
+            let problem = Problem { status, reason: Some("behind".into()), ..Problem::default() };
+            let (problem, replica) = (Box::new(problem), "a:1".to_owned());
+            let error = CallError::Failed(Cause::Refused { problem, retry_after: None, replica });
+            let said = Freshness { consistency: None }.unanswered(error).to_string();
+            assert_eq!(said.contains("--consistency local"), status == 503, "{said}");
         }
     }
 }

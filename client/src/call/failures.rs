@@ -89,7 +89,7 @@ fn weight(cause: &Cause) -> u8 {
             Some("no-such-path") => 4,
             // The refusal is final.
             Some("refused" | "cluster-version") => 7,
-            // This replica knows the caller's present rights, so waiting for another one is useless.
+            // This replica has a quorum, so it knows all rights except the very newest. Waiting would delay every denial.
             Some("denied") => 6,
             Some(_) => 5,
         },
