@@ -185,7 +185,11 @@ async fn check_queues(client: &Client, document: &Document) -> Result<(), Failur
 
 /// Whether the topic's own settings forbid writing. Its route cannot tell: a drain and `wipeWritePerm` hide the permission.
 async fn is_read_only(client: &Client, topic: &str, broker: &str) -> Result<bool, Failure> {
-    let findings = client.explain(topic, ReadMode::Linearizable).await?.value.findings;
+    let findings = match client.explain(topic, ReadMode::Linearizable).await {
+        // The first release lacks this call. It has no drains either, so its route is trusted.
+        Err(error) if error.status() == Some(404) => return Ok(true),
+        answer => answer?.value.findings,
+    };
     Ok(findings.iter().any(|it| it.cause == "read-only" && it.broker.as_deref() == Some(broker)))
 }
 
