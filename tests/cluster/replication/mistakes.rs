@@ -4,6 +4,7 @@ use signpost_client::types::{Alarm, BrokerEntry, Registration};
 use signpost_client::{BrokerIdentity, ReadMode};
 use signpost_remoting::{ExtFields, RemotingCommand, request};
 use signpost_testkit::hex;
+use signpost_testkit::wait::until_true;
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
 
@@ -52,20 +53,22 @@ async fn a_preferred_member_takes_over_although_it_knows_a_replica_by_two_addres
 
 #[tokio::test]
 async fn a_member_does_not_join_or_obey_another_cluster_at_a_replica_s_address() {
-    let (other, mut former, slave) = pair_under(Settings::single(), "").await;
+    let (other, _master, slave) = pair_under(Settings::single(), "").await;
     other.signpost(&format!("groups elect {NAME} --member 2")).await.ok();
     led_by(&other, slave.address, 2).await;
-    // The other cluster would take a heartbeat of member 1 for that of its own member.
-    former.process().kill();
-    other.group(STEP_WITHIN, "member 1 is dead", |group| !group.members[0].alive).await;
     let settings = Settings::single().option("http-advertise", other.http(1).to_string());
     let mut cluster = Cluster::upgraded(settings).await;
-    let mut member = Member::prepare(&mut cluster);
-    member.start("--log info,signpost_broker::replication=debug");
-    member.process().says("another cluster").await;
-    let group = led_by(&other, slave.address, 1).await;
-    assert!(!group.members[0].alive, "the other cluster has taken the heartbeat: {group:?}");
-    insist(&client(), member.address, send(TOPIC, "", "it is still the master")).await;
+    // The other cluster's roles would depose member 1, and its group would adopt member 3, whose id is free there.
+    let mut members = [(); 3].map(|()| Member::prepare(&mut cluster));
+    let master = members[0].address;
+    for (in_sync, member) in (1..).zip(&mut members) {
+        member.start("--log info,signpost_broker::replication=debug");
+        led_by(&cluster, master, in_sync).await;
+    }
+    let tries = || members[2].process().log().matches("another cluster").count() >= 2;
+    until_true("member 3 has tried the address twice", tries).await;
+    assert_eq!(led_by(&other, slave.address, 2).await.members.len(), 2);
+    insist(&client(), master, send(TOPIC, "", "it is still the master")).await;
 }
 
 #[tokio::test]
