@@ -73,8 +73,8 @@ pub(crate) struct Shared {
     pub(crate) session: Mutex<Session>,
     pub(crate) history: watch::Sender<History>,
     pub(crate) jitter: Jitter,
-    /// In a client of one replica, the state of the client that it was made from.
-    pub(crate) parent: Option<Arc<Self>>,
+    /// In a client of one replica, the history of the client that it was made from. All its requests name that cluster.
+    pub(crate) parent_history: Option<watch::Receiver<History>>,
 }
 
 impl Shared {
@@ -88,7 +88,7 @@ impl Shared {
         let jitter = Jitter::new(options.seed);
         let replicas = Mutex::new(Replicas::new(authorities, jitter.next()));
         let (session, history) = Default::default();
-        Self { options, token, dialer, replicas, session, history, jitter, parent: None }
+        Self { options, token, dialer, replicas, session, history, jitter, parent_history: None }
     }
 
     /// Makes attempts until there is an answer, a final refusal, or the deadline has passed.
@@ -231,9 +231,10 @@ impl Shared {
         });
         let attempt = endpoint.attempt(&self.dialer, &self.options, outgoing, deadline).await;
         scopeguard::ScopeGuard::into_inner(abandoned);
-        // Another cluster has not executed the request, because the request names the required one.
+        // Another cluster has not executed the request, because the request names the required one. A client of one
+        // replica has no other address to try, so its caller gets the refusal.
         let attempt = attempt.and_then(|raw| match (&required, &raw.freshness.cluster) {
-            (Some(required), Some(other)) if required != other => {
+            (Some(required), Some(other)) if required != other && self.parent_history.is_none() => {
                 Err(Cause::Unreachable(format!("{} is in another cluster", endpoint.authority)))
             }
             _ => Ok(raw),
@@ -262,14 +263,12 @@ impl Shared {
     /// The cluster that must answer at this address, unless the user has given the address. From this machine, a member's
     /// address may lead to another cluster, for example a loopback address that was learnt through a tunnel.
     fn required_cluster(&self, endpoint: &Endpoint) -> Option<String> {
-        let owner = self.parent.as_deref().unwrap_or(self);
-        let replicas = owner.replicas.lock();
-        if replicas.given.contains(&endpoint.authority) {
-            return None;
+        if let Some(parent) = &self.parent_history {
+            return parent.borrow().cluster.clone();
         }
-        let former = replicas.former_cluster.clone();
-        drop(replicas);
-        owner.history.borrow().cluster.clone().or(former)
+        let present = self.history.borrow().cluster.clone();
+        let replicas = self.replicas.lock();
+        present.or(replicas.former_cluster.clone()).filter(|_| !replicas.is_given(endpoint.number))
     }
 
     /// Makes a single attempt at this replica. Its time limit is the attempt timeout plus the request's `wait`.
@@ -332,7 +331,7 @@ impl Shared {
         let mut session = self.session.lock();
         let seen = session.observe(generation, freshness.cluster.as_deref());
         let history = session.history.clone();
-        if seen == AnswerHistory::Changed {
+        if seen == AnswerHistory::Changed && self.parent_history.is_none() {
             tracing::warn!(cluster = ?history.cluster, replica = %freshness.replica,
                 "the name cluster is another than before: indices, epochs and caches are dropped");
         }

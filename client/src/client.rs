@@ -86,13 +86,13 @@ impl Client {
     }
 
     /// A client of only this one of its [`replicas`](Self::replicas), with connections of its own and the same token.
-    /// If the address was learnt and not given, only this client's cluster executes calls there.
+    /// A replica of another cluster than this client's refuses its calls.
     #[must_use]
     pub fn of_replica(&self, replica: &str) -> Self {
         let Shared { options, dialer, token, .. } = &*self.shared;
         let only = vec![replica.to_owned()];
         let shared = Shared::new(only, options.clone(), Arc::clone(dialer), Arc::clone(token));
-        let shared = Shared { parent: Some(Arc::clone(&self.shared)), ..shared };
+        let shared = Shared { parent_history: Some(self.history()), ..shared };
         Self { shared: Arc::new(shared), call_timeout: self.call_timeout }
     }
 

@@ -30,8 +30,8 @@ const MEMBERS_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) struct Replicas {
     list: Vec<Replica>,
     next_number: usize,
-    /// The addresses that the user has given.
-    pub(crate) given: Vec<String>,
+    /// How many replicas the user has given. They have the first numbers.
+    given: usize,
     preferred: usize,
     pub(crate) follows_members: bool,
     /// The uuid of the cluster whose members were added before this client had an answer.
@@ -56,9 +56,9 @@ impl Replicas {
     /// `authorities` must not be empty. `start` chooses which replica is asked first.
     pub(crate) fn new(authorities: Vec<String>, start: u64) -> Self {
         let preferred = (start % authorities.len() as u64) as usize;
-        let mut replicas = Self { preferred, given: authorities.clone(), ..Self::default() };
+        let mut replicas = Self { preferred, ..Self::default() };
         authorities.into_iter().for_each(|authority| replicas.add(authority, false));
-        replicas
+        Self { given: replicas.next_number, ..replicas }
     }
 
     pub(crate) fn add(&mut self, authority: String, is_member_only: bool) {
@@ -76,6 +76,11 @@ impl Replicas {
     /// All addresses, removed replicas included.
     pub(crate) fn authorities(&self) -> Vec<String> {
         self.list.iter().map(|replica| replica.endpoint.authority.clone()).collect()
+    }
+
+    /// Whether the user has given the replica with this number.
+    pub(crate) fn is_given(&self, number: usize) -> bool {
+        number < self.given
     }
 
     /// The best replica that is not in `tried`. `None` means that all have been tried.

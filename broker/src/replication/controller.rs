@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use signpost_client::Client;
-use signpost_client::types::{GroupRoles, Join, MemberLog, MemberProgress};
+use signpost_client::types::{Conflict, GroupRoles, Join, MemberLog, MemberProgress};
 use tokio::sync::Notify;
 use tokio::task::{AbortHandle, JoinError, JoinSet, spawn_blocking};
 use tokio::time::{Instant, sleep};
@@ -112,17 +112,11 @@ impl ControllerLink {
         let (mut turn, history) = (None, self.client.history());
         loop {
             let progress = MemberProgress { log: self.log(), known: known.take() };
+            let generation = history.borrow().generation;
             match replica.report_progress(&member, &progress).await {
-                // At a given address, any cluster may answer. Its roles count only once the broker has switched to that
-                // cluster, as it must after a restore. The call for the status lets it find out.
+                // The broker has switched to another cluster while this heartbeat waited.
                 Ok(answer) if answer.freshness.cluster != history.borrow().cluster => {
-                    tracing::debug!(
-                        at = answer.freshness.replica,
-                        "a heartbeat was answered by another cluster"
-                    );
-                    turn = None;
-                    let _ = self.client.cluster_status().await;
-                    sleep(AGAIN.1).await;
+                    sleep(HEARTBEAT_AGAIN).await
                 }
                 Ok(answer) => {
                     let roles = answer.value;
@@ -137,6 +131,23 @@ impl ControllerLink {
                         let lock = turns.lock().entry(node).or_default().clone();
                         turn = Some((node, lock.lock_owned().await));
                     }
+                }
+                Err(error) if error.conflict() == Some(Conflict::OtherHistory) => {
+                    turn = None;
+                    // After a restore, the broker's own cluster has another uuid. This call then makes it switch.
+                    let _ = self.client.cluster_status().await;
+                    if history.borrow().generation != generation {
+                        continue;
+                    }
+                    if !std::mem::replace(&mut is_refused, true) {
+                        tracing::warn!(
+                            at = replica.replicas()[0],
+                            "another cluster answers at a replica's address, and refuses this member's heartbeats. \
+                             If that is the restored cluster, restart this broker with its addresses in --namesrv"
+                        );
+                    }
+                    tracing::debug!(%error, "another cluster has refused a heartbeat");
+                    sleep(AGAIN.1).await;
                 }
                 Err(error) => {
                     turn = None;

@@ -136,7 +136,7 @@ impl Client {
     ) -> CallResult<GroupRoles> {
         let request = Request::write(Method::POST, member.path("/progress"));
         let (floor, wait) = (Floor::NotIndexed, Duration::from_secs(1));
-        self.json(&Request { floor, wait, ..request.body(progress) }).await
+        self.json(&Request { floor, wait, history_bound: true, ..request.body(progress) }).await
     }
 
     /// `PUT /v1/brokers/…/in-sync`: a master asks for another in-sync set.
