@@ -22,6 +22,9 @@ const AGAIN: (Duration, Duration) = (Duration::from_millis(50), Duration::from_s
 /// The pause after a heartbeat that has failed.
 const HEARTBEAT_AGAIN: Duration = Duration::from_millis(200);
 
+/// After this many refusals by another cluster in a row, a warning is logged. A restore causes one or two.
+const REFUSALS_BEFORE_WARNING: u64 = 3;
+
 /// By node id, the lock of the one task that sends heartbeats to a replica. Two addresses may lead to the same replica,
 /// which would take heartbeats on alternating connections for those of a member that keeps reconnecting.
 type Turns = Mutex<HashMap<Option<u64>, Arc<tokio::sync::Mutex<()>>>>;
@@ -108,7 +111,7 @@ impl ControllerLink {
     async fn send_heartbeats_to(self: Arc<Self>, replica: Client, turns: Arc<Turns>) {
         // The call is repeated here, each time with the present end of the log.
         let (replica, member) = (replica.with_timeout(AGAIN.1), self.data_dir.broker());
-        let (mut known, mut is_refused) = (None::<GroupRoles>, false);
+        let (mut known, mut is_refused, mut refusals) = (None::<GroupRoles>, false, 0);
         let (mut turn, history) = (None, self.client.history());
         loop {
             let progress = MemberProgress { log: self.log(), known: known.take() };
@@ -124,7 +127,7 @@ impl ControllerLink {
                         self.is_unknown.notify_one();
                     }
                     self.replication.learn(roles.clone());
-                    (known, is_refused) = (Some(roles), false);
+                    (known, is_refused, refusals) = (Some(roles), false, 0);
                     let node = answer.freshness.node;
                     turn.take_if(|(held_for, _)| *held_for != node);
                     if turn.is_none() {
@@ -139,7 +142,8 @@ impl ControllerLink {
                     if history.borrow().generation != generation {
                         continue;
                     }
-                    if !std::mem::replace(&mut is_refused, true) {
+                    refusals += 1;
+                    if refusals == REFUSALS_BEFORE_WARNING {
                         tracing::warn!(
                             at = replica.replicas()[0],
                             "another cluster answers at a replica's address, and refuses this member's heartbeats. \

@@ -129,7 +129,7 @@ impl LockedTopic<'_> {
             self.left.entry(name).or_default().put = put(&queues);
         }
         let todo = |(name, mut queues): (BrokerName, QueueConfig)| {
-            let kept = settings::own_perm(tables, topic, &name);
+            let kept = settings::perm_of_absent_master(tables, topic, &name);
             queues.perm = changes[&name].perm.or(kept).unwrap_or(queues.perm);
             (name, Todo { put: put(&queues), ..Todo::default() })
         };

@@ -8,10 +8,9 @@ use signpost_remoting::perm::WRITE;
 use super::pending;
 use crate::answers::QueueChange;
 use crate::errors::{ServiceError, Unavailable};
-use crate::history::last_change;
+use crate::routes::RouteTables;
 use crate::routes::command::{BrokerName, QueueConfig};
 use crate::routes::content::topic_hash;
-use crate::routes::{Action, RouteTables};
 
 /// The topic's queues on each of these brokers after the change. Fails if its present queues on one are not known.
 pub(crate) fn changed(
@@ -49,21 +48,17 @@ fn are_unknown(tables: &RouteTables, topic: &str, broker: &str) -> bool {
         && (is_listed || is_likely)
 }
 
-/// The topic's own permission at a broker, where the route may not show it. The route lacks the write permission while a
-/// slave acts as master, and after `wipeWritePerm`.
-pub(super) fn own_perm(tables: &RouteTables, topic: &str, broker: &str) -> Option<u32> {
-    let row = tables.queue(topic, broker).filter(|row| row.queues.perm & WRITE == 0)?;
-    let writable = QueueConfig { perm: row.queues.perm | WRITE, ..row.queues.clone() };
-    let hash = Some(topic_hash(&writable, row.mapping.as_deref()));
-    let is_writable = match tables.live_master(broker) {
-        // The registration alone is no proof, because the broker may not have registered a change yet.
-        Some(master) => {
-            master.content.get(topic) == hash
-                && last_change(tables, topic, broker)
-                    .is_some_and(|event| event.summary.action == Action::PermissionWiped)
-        }
-        None => tables.registrations_of(broker).any(|slave| slave.content.get(topic) == hash),
-    };
+/// The topic's permission at an absent master, where the route may not show it: a slave that acts as master is routed
+/// without the write permission.
+pub(super) fn perm_of_absent_master(
+    tables: &RouteTables,
+    topic: &str,
+    broker: &str,
+) -> Option<u32> {
+    let mut writable = routed(tables, topic, broker).filter(|_| !tables.has_master(broker))?;
+    writable.perm |= WRITE;
+    let hash = Some(topic_hash(&writable, None));
+    let is_writable = tables.registrations_of(broker).any(|slave| slave.content.get(topic) == hash);
     Some(waiting(tables, topic, broker).or(is_writable.then_some(writable))?.perm)
 }
 

@@ -65,8 +65,8 @@ async fn a_member_does_not_join_or_obey_another_cluster_at_a_replica_s_address()
         member.start("--log info,signpost_broker::replication=debug");
         led_by(&cluster, master, in_sync).await;
     }
-    let tries = || members[2].process().log().matches("has refused a heartbeat").count() >= 2;
-    until_true("member 3 has tried the address twice", tries).await;
+    let tries = || members[2].process().log().matches("has refused a heartbeat").count() >= 4;
+    until_true("member 3 has tried the address four times", tries).await;
     assert_eq!(members[2].process().log().matches("another cluster answers").count(), 1);
     assert_eq!(led_by(&other, slave.address, 2).await.members.len(), 2);
     insist(&client(), master, send(TOPIC, "", "it is still the master")).await;
