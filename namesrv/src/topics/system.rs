@@ -18,6 +18,9 @@ const SYSTEM: [&str; 5] = [
 /// Further system topics of 5.x begin with this.
 const SYSTEM_PREFIX: &str = "rmq_sys_";
 
+/// A cluster's topic for replies is named after it, with this ending.
+const REPLY_SUFFIX: &str = "_REPLY_TOPIC";
+
 impl RouteTables {
     /// Whether brokers have this topic for themselves, so that nobody may change it.
     pub fn is_system_topic(&self, topic: &str) -> bool {
@@ -30,17 +33,18 @@ impl RouteTables {
 pub(crate) fn is_of_brokers(tables: &RouteTables, topic: &str) -> bool {
     topic.starts_with(RETRY_PREFIX)
         || topic.starts_with(DEAD_LETTER_PREFIX)
-        || topic.ends_with("_REPLY_TOPIC")
+        || topic.ends_with(REPLY_SUFFIX)
         || tables.is_system_topic(topic)
 }
 
 /// Refuses a system topic.
 pub(crate) fn refuse(tables: &RouteTables, topic: &str) -> Result<(), ServiceError> {
     let is_listed = SYSTEM.contains(&topic) || FORBIDDEN_TOPICS.contains(&topic);
+    let of_cluster = topic.strip_suffix(REPLY_SUFFIX).unwrap_or(topic);
     let why = if is_listed || topic.starts_with(SYSTEM_PREFIX) {
         "a system topic, which brokers need"
-    } else if tables.clusters().any(|(cluster, _)| **cluster == *topic) {
-        "the system topic of the RocketMQ cluster with its name"
+    } else if tables.clusters().any(|(cluster, _)| **cluster == *of_cluster) {
+        "a system topic of the RocketMQ cluster with its name"
     } else if tables.registrations_of(topic).next().is_some() {
         "the system topic of the broker with its name"
     } else {
@@ -60,10 +64,11 @@ mod tests {
         let mut tables = RouteTables::new();
         assert_eq!(refuse(&tables, "broker-a"), Ok(()));
         tables.apply(1, RouteCommand::Register(registration("broker-a", 1, &["broker-a", "T"])));
-        assert_eq!(refuse(&tables, "T"), Ok(()));
+        assert_eq!([refuse(&tables, "T"), refuse(&tables, "T_REPLY_TOPIC")], [Ok(()), Ok(())]);
         for (topic, why) in [
             ("broker-a", "the broker with its name"),
             ("C", "RocketMQ cluster with its name"),
+            ("C_REPLY_TOPIC", "RocketMQ cluster with its name"),
             ("TBW102", "which brokers need"),
             ("RMQ_SYS_ROCKSDB_TRANS_HALF_TOPIC", "which brokers need"),
             ("rmq_sys_REVIVE_LOG_c", "which brokers need"),
