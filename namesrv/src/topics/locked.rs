@@ -15,7 +15,7 @@ use signpost_remoting::client::Cause;
 use signpost_remoting::message::DEFAULT_TOPIC;
 use signpost_remoting::signature::ACL_REFUSAL;
 use signpost_remoting::{ExtFields, RemotingCommand, request, response};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep_until};
 
 use super::TopicOverride;
 use super::holders::{Reach, StockBrokers};
@@ -31,6 +31,8 @@ use crate::service::NameService;
 const PATIENCE: Duration = Duration::from_secs(2);
 /// How much of the caller's time is reserved for the work that follows the calls to the brokers.
 const RESERVE: Duration = Duration::from_millis(500);
+/// How long a stock broker that answers again gets to finish the requests that it has left unanswered.
+const CATCH_UP: Duration = Duration::from_millis(200);
 /// Another leader may have changed the topic since it was locked. The work has to begin again.
 const REPLACED: Unavailable = Unavailable::NotLeader { leader: None };
 
@@ -160,10 +162,19 @@ impl<'s> LockedTopic<'s> {
         if let Some(other) = self.later_owner(name, broker) {
             return Err(format!("{other} has its address now; it gets the change when it is back"));
         }
+        let ext = TopicHeader { topic: self.topic.clone() }.to_ext();
+        // A stock broker that was frozen executes all waiting requests at once, in any order. So it gets no further change
+        // until it has answered a harmless request.
+        if self.service.topics.silent.lock().contains(name) {
+            let until = self.patience();
+            self.call(name, broker, request::GET_BROKER_RUNTIME_INFO, 0, ext.clone(), until)
+                .await?;
+            sleep_until(self.patience().min(Instant::now() + CATCH_UP)).await;
+            self.service.topics.silent.lock().remove(name);
+        }
         let until = self.patience();
         if let Some(index) = todo.delete {
-            let ext = TopicHeader { topic: self.topic.clone() }.to_ext().with(BROKER_NAME, name);
-            let call = |code| self.call(broker, code, index, ext.clone(), until);
+            let call = |code| self.call(name, broker, code, index, ext.clone(), until);
             let answer = call(request::DELETE_TOPIC_IN_BROKER).await?;
             // A stock broker without its timer wheel deletes the topic, and then fails. Repeating the deletion would
             // destroy new messages for ever. Only newer JVMs name that cause, so otherwise the broker is asked.
@@ -186,9 +197,10 @@ impl<'s> LockedTopic<'s> {
                 topic_sys_flag: i32::try_from(queues.topic_sys_flag).unwrap_or_default(),
                 order: queues.order,
             };
-            let ext = header.to_ext().with(BROKER_NAME, name);
+            let ext = header.to_ext();
             let ext = ext.with("defaultTopic", DEFAULT_TOPIC).with("topicFilterType", "SINGLE_TAG");
-            let call = self.call(broker, request::UPDATE_AND_CREATE_TOPIC, *index, ext, until);
+            let call =
+                self.call(name, broker, request::UPDATE_AND_CREATE_TOPIC, *index, ext, until);
             require_success(call.await?)?;
             todo.put = None;
         }
@@ -210,6 +222,7 @@ impl<'s> LockedTopic<'s> {
     /// Calls a broker about the change that has this log index. The error says why there is no answer, and what happens next.
     async fn call(
         &self,
+        name: &BrokerName,
         broker: SocketAddr,
         code: i32,
         index: Index,
@@ -222,7 +235,7 @@ impl<'s> LockedTopic<'s> {
         // embedded broker ignore a change that is older than what it has done.
         let cluster = self.service.log.status().cluster.map(|uuid| uuid.to_string());
         let ext = ext.with(CHANGE_INDEX, index).with(CHANGE_CLUSTER, cluster.unwrap_or_default());
-        let command = RemotingCommand::request(code).with_ext(ext);
+        let command = RemotingCommand::request(code).with_ext(ext.with(BROKER_NAME, name));
         let address = broker.to_string();
         let left = || until.saturating_duration_since(Instant::now());
         let mut answer = client.invoke(&address, command.clone(), left()).await;
@@ -231,6 +244,9 @@ impl<'s> LockedTopic<'s> {
             answer = client.invoke(&address, command, left()).await;
         }
         answer.map_err(|error| {
+            if self.is_stock(name) {
+                self.service.topics.silent.lock().insert(name.clone());
+            }
             let cause = error.cause();
             format!("it does not answer at {broker}: {cause}; it gets the change when it is back")
         })

@@ -79,6 +79,8 @@ pub(crate) struct Topics {
     overrides: Mutex<BTreeMap<Topic, BTreeMap<BrokerName, TopicOverride>>>,
     /// The last time that each broker registered a topic that it must delete.
     last_registered: Mutex<BTreeMap<(Topic, BrokerName), Instant>>,
+    /// The stock brokers that have left a change unanswered, and may still execute it.
+    silent: Mutex<BTreeSet<BrokerName>>,
     lags: lag::RecentLags,
 }
 
@@ -109,8 +111,8 @@ impl NameService {
 impl Topics {
     pub(crate) fn new(client: Client, published: Arc<PublishedTables>) -> Self {
         let locks = KeyedLocks::new(CHANGES_MAX, "changes of topics");
-        let (broker_writes, overrides, last_registered, lags) = Default::default();
-        Self { client, published, locks, broker_writes, overrides, last_registered, lags }
+        let (broker_writes, overrides, last_registered, silent, lags) = Default::default();
+        Self { client, published, locks, broker_writes, overrides, last_registered, silent, lags }
     }
 
     /// The registration without the topics whose deletion this broker has not confirmed. `can_receive_deletions` says whether the

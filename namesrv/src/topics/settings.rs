@@ -8,9 +8,10 @@ use signpost_remoting::perm::WRITE;
 use super::pending;
 use crate::answers::QueueChange;
 use crate::errors::{ServiceError, Unavailable};
-use crate::routes::RouteTables;
+use crate::history::last_change;
 use crate::routes::command::{BrokerName, QueueConfig};
 use crate::routes::content::topic_hash;
+use crate::routes::{Action, RouteTables};
 
 /// The topic's queues on each of these brokers after the change. Fails if its present queues on one are not known.
 pub(crate) fn changed(
@@ -25,8 +26,10 @@ pub(crate) fn changed(
         );
         return Err(Unavailable::Refused(why).into());
     }
-    let present =
-        |broker: &str| routed(tables, topic, broker).or_else(|| waiting(tables, topic, broker));
+    let present = |broker: &str| {
+        let queues = routed(tables, topic, broker).or_else(|| waiting(tables, topic, broker))?;
+        Some(QueueConfig { perm: own_perm(tables, topic, broker).unwrap_or(queues.perm), ..queues })
+    };
     let merge = |(broker, change): (&BrokerName, _)| {
         (broker.clone(), merged(present(broker).as_ref(), change))
     };
@@ -46,6 +49,22 @@ fn are_unknown(tables: &RouteTables, topic: &str, broker: &str) -> bool {
         && !pending::of_topic(tables, topic).contains_key(broker)
         && tables.queue(topic, broker).is_none()
         && (is_listed || is_likely)
+}
+
+/// The topic's permission at a live master, if `wipeWritePerm` or `addWritePerm` has changed it in the route alone.
+fn own_perm(tables: &RouteTables, topic: &str, broker: &str) -> Option<u32> {
+    let (row, master) = (tables.queue(topic, broker)?, tables.live_master(broker)?);
+    // A registration keeps only a hash of each topic, so all permissions are tried.
+    let registered = || {
+        let mut candidates = (0..16).map(|perm| QueueConfig { perm, ..row.queues.clone() });
+        let hash = master.content.get(topic)?;
+        candidates.find(|queues| topic_hash(queues, row.mapping.as_deref()) == hash)
+    };
+    let own = waiting(tables, topic, broker).or_else(registered)?.perm;
+    // A difference may also come from a change that the broker has not registered yet. Then the route is right.
+    let action =
+        (own != row.queues.perm).then(|| last_change(tables, topic, broker))??.summary.action;
+    matches!(action, Action::PermissionWiped | Action::PermissionRestored).then_some(own)
 }
 
 /// The topic's permission at an absent master, where the route may not show it: a slave that acts as master is routed

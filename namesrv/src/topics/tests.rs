@@ -4,6 +4,7 @@ mod races;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -32,6 +33,8 @@ type Asked = (i32, String, Option<String>);
 #[derive(Default)]
 struct Broker {
     asked: Mutex<Vec<Asked>>,
+    /// It answers nothing.
+    is_frozen: AtomicBool,
     /// It answers every change with this error.
     fails: Option<&'static str>,
     /// It deletes topics although it `fails`.
@@ -64,6 +67,9 @@ impl Handler for Broker {
             log.begin_term(3, 1);
         }
         self.asked.lock().push((asked.code, topic, field("writeQueueNums")));
+        if self.is_frozen.load(Ordering::Relaxed) {
+            return Reply::Nothing;
+        }
         let is_spared = self.deletes && asked.code == request::DELETE_TOPIC_IN_BROKER;
         Reply::Now(match (asked.code, self.fails.filter(|_| !is_spared)) {
             (request::GET_TOPIC_CONFIG, _) => RemotingCommand::response(self.lookup_code),
@@ -413,21 +419,54 @@ async fn an_absent_master_keeps_its_write_permission_and_gets_no_topic_that_was_
 }
 
 #[tokio::test]
-async fn a_wiped_permission_is_not_stored_at_the_broker() {
-    let scene = Scene::new();
-    scene.log.apply(RouteCommand::Register(registration("a", 1, &["T", "read-only"])));
-    let brokers = [("a".to_owned(), QueueConfig { perm: 4, ..queues() })].into();
-    scene.log.apply(RouteCommand::PutTopic { topic: "read-only".into(), brokers });
-    let (cluster, broker_name) = (None, "a".to_owned());
-    scene.log.apply(RouteCommand::SetWritePermission { cluster, broker_name, writable: false });
-    for (topic, own_perm) in [("T", 6), ("read-only", 4)] {
-        for write_queues in [None, None, Some(2), Some(3)] {
-            scene.change(topic, put("a", write_queues)).await.expect("changed in the routes");
-            let routed = scene.tables().queue(topic, "a").unwrap().queues.perm;
-            let told = pending::of_topic(&scene.tables(), topic)["a"].put.clone().unwrap();
-            assert_eq!((routed, told.queues.perm), (4, own_perm), "{topic}: {write_queues:?}");
+async fn a_change_keeps_the_broker_s_permission_when_it_was_wiped_or_added_in_the_route() {
+    for (own_perm, writable) in [(6, false), (2, false), (4, false), (4, true), (7, true)] {
+        let scene = Scene::new();
+        let own = QueueConfig { perm: own_perm, ..queues() };
+        let topics = [("T".to_owned(), own)].into_iter().collect();
+        scene.log.apply(RouteCommand::Register(Register { topics, ..registration("a", 1, &[]) }));
+        // The later changes find an earlier one that the broker has not confirmed.
+        for write_queues in [None, Some(2), Some(3)] {
+            let (cluster, broker_name) = (None, "a".to_owned());
+            scene.log.apply(RouteCommand::SetWritePermission { cluster, broker_name, writable });
+            scene.change("T", put("a", write_queues)).await.expect("changed in the routes");
+            let routed = scene.tables().queue("T", "a").unwrap().queues.perm;
+            let told = pending::of_topic(&scene.tables(), "T")["a"].put.clone().unwrap();
+            assert_eq!((routed, told.queues.perm), (own_perm, own_perm), "{write_queues:?}");
         }
     }
+}
+
+#[tokio::test]
+async fn a_change_keeps_a_permission_that_the_broker_has_not_registered_yet() {
+    let scene = Scene::on_loopback(|_| ());
+    scene.start(Broker::default(), &["T"]).await;
+    let read_only = QueueChange { perm: Some(4), ..QueueChange::default() };
+    scene.change("T", TopicChange::Put([("a".into(), read_only)].into())).await.expect("made");
+    scene.change("T", put("a", None)).await.expect("repeated");
+    assert_eq!(scene.tables().queue("T", "a").unwrap().queues.perm, 4);
+}
+
+#[tokio::test]
+async fn a_frozen_stock_broker_gets_no_further_change_until_it_answers() {
+    let scene = Scene::on_loopback(|_| ());
+    let frozen = Broker { is_frozen: true.into(), ..Broker::default() };
+    let (address, broker) = listen("127.0.0.1:0", frozen).await;
+    let stock = Register { address: address.to_string(), ..stock_master("a", &["T", "U"]) };
+    scene.register_stock(stock, None).await.expect("registered");
+    let changes = || {
+        let is_change = |asked: &Asked| asked.0 != request::GET_BROKER_RUNTIME_INFO;
+        Vec::from_iter(asked(&broker).into_iter().filter(is_change))
+    };
+    // The broker's threads would execute all waiting changes at once, in any order.
+    for write_queues in [8, 9] {
+        let changed = scene.change("T", put("a", Some(write_queues))).await.expect("in the routes");
+        assert!(changed.missing[0].reason.contains("does not answer"), "{changed:?}");
+    }
+    assert_eq!(changes(), [created("T", 8)]);
+    broker.is_frozen.store(false, Ordering::Relaxed);
+    until_true("it has the last change", || !scene.is_pending()).await;
+    assert_eq!(changes(), [created("T", 9)]);
 }
 
 #[tokio::test]
