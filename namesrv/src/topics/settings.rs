@@ -26,12 +26,8 @@ pub(crate) fn changed(
         );
         return Err(Unavailable::Refused(why).into());
     }
-    let present = |broker: &str| {
-        let queues = routed(tables, topic, broker).or_else(|| waiting(tables, topic, broker))?;
-        Some(QueueConfig { perm: own_perm(tables, topic, broker).unwrap_or(queues.perm), ..queues })
-    };
     let merge = |(broker, change): (&BrokerName, _)| {
-        (broker.clone(), merged(present(broker).as_ref(), change))
+        (broker.clone(), merged(present(tables, topic, broker).as_ref(), change))
     };
     Ok(changes.iter().map(merge).collect())
 }
@@ -51,19 +47,28 @@ fn are_unknown(tables: &RouteTables, topic: &str, broker: &str) -> bool {
         && (is_listed || is_likely)
 }
 
-/// The topic's permission at a live master, if `wipeWritePerm` or `addWritePerm` has changed it in the route alone.
-fn own_perm(tables: &RouteTables, topic: &str, broker: &str) -> Option<u32> {
-    let (row, master) = (tables.queue(topic, broker)?, tables.live_master(broker)?);
-    // A registration keeps only a hash of each topic, so all permissions are tried.
-    let registered = || {
-        let mut candidates = (0..16).map(|perm| QueueConfig { perm, ..row.queues.clone() });
-        let hash = master.content.get(topic)?;
-        candidates.find(|queues| topic_hash(queues, row.mapping.as_deref()) == hash)
-    };
-    let own = waiting(tables, topic, broker).or_else(registered)?.perm;
-    // A difference may also come from a change that the broker has not registered yet. Then the route is right.
-    let action =
-        (own != row.queues.perm).then(|| last_change(tables, topic, broker))??.summary.action;
+/// The queues that a change starts from. An unconfirmed change comes before the route, where a registration may have put
+/// older queues meanwhile.
+fn present(tables: &RouteTables, topic: &str, broker: &str) -> Option<QueueConfig> {
+    let waiting = waiting(tables, topic, broker);
+    let Some(routed) = routed(tables, topic, broker) else { return waiting };
+    if !tables.has_master(broker) {
+        // A slave that acts as master must stay read-only in the route.
+        return Some(QueueConfig { perm: routed.perm, ..waiting.unwrap_or(routed) });
+    }
+    waiting.or_else(|| with_own_perm(tables, topic, broker)).or(Some(routed))
+}
+
+/// The queues as the master has registered them, if `wipeWritePerm` or `addWritePerm` has changed the route's permission.
+fn with_own_perm(tables: &RouteTables, topic: &str, broker: &str) -> Option<QueueConfig> {
+    let row = tables.queue(topic, broker)?;
+    let hash = tables.live_master(broker)?.content.get(topic)?;
+    // A registration keeps only a hash of each topic, so the other permissions are tried.
+    let others = (0..16).filter(|perm| *perm != row.queues.perm);
+    let mut candidates = others.map(|perm| QueueConfig { perm, ..row.queues.clone() });
+    let own = candidates.find(|queues| topic_hash(queues, row.mapping.as_deref()) == hash)?;
+    // The difference may also come from a change that the broker has not registered yet. Then the route is right.
+    let action = last_change(tables, topic, broker)?.summary.action;
     matches!(action, Action::PermissionWiped | Action::PermissionRestored).then_some(own)
 }
 

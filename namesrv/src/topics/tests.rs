@@ -448,6 +448,21 @@ async fn a_change_keeps_a_permission_that_the_broker_has_not_registered_yet() {
 }
 
 #[tokio::test]
+async fn a_change_keeps_an_unconfirmed_one_although_the_broker_has_registered_older_queues() {
+    let scene = Scene::new();
+    scene.log.apply(RouteCommand::Register(registration("a", 1, &["T"])));
+    let read_only = QueueChange { perm: Some(4), read_queues: Some(32), ..QueueChange::default() };
+    scene.change("T", TopicChange::Put([("a".into(), read_only)].into())).await.expect("pending");
+    let older = QueueConfig { write_queues: 8, ..queues() };
+    let topics = [("T".to_owned(), older.clone())].into_iter().collect();
+    scene.log.apply(RouteCommand::Register(Register { topics, ..registration("a", 2, &[]) }));
+    let routed = || scene.tables().queue("T", "a").unwrap().queues.clone();
+    assert_eq!(routed(), older);
+    scene.change("T", put("a", Some(2))).await.expect("changed");
+    assert_eq!(routed(), QueueConfig { read_queues: 32, write_queues: 2, perm: 4, ..queues() });
+}
+
+#[tokio::test]
 async fn a_frozen_stock_broker_gets_no_further_change_until_it_answers() {
     let scene = Scene::on_loopback(|_| ());
     let frozen = Broker { is_frozen: true.into(), ..Broker::default() };
