@@ -119,7 +119,7 @@ impl ControllerLink {
             match replica.report_progress(&member, &progress).await {
                 // The broker has switched to another cluster while this heartbeat waited.
                 Ok(answer) if answer.freshness.cluster != history.borrow().cluster => {
-                    sleep(HEARTBEAT_AGAIN).await
+                    sleep(HEARTBEAT_AGAIN).await;
                 }
                 Ok(answer) => {
                     let roles = answer.value;

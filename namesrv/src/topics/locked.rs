@@ -197,8 +197,8 @@ impl<'s> LockedTopic<'s> {
                 topic_sys_flag: i32::try_from(queues.topic_sys_flag).unwrap_or_default(),
                 order: queues.order,
             };
-            let ext = header.to_ext();
-            let ext = ext.with("defaultTopic", DEFAULT_TOPIC).with("topicFilterType", "SINGLE_TAG");
+            let ext = header.to_ext().with("defaultTopic", DEFAULT_TOPIC);
+            let ext = ext.with("topicFilterType", "SINGLE_TAG");
             let call =
                 self.call(name, broker, request::UPDATE_AND_CREATE_TOPIC, *index, ext, until);
             require_success(call.await?)?;

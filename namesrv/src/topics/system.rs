@@ -43,7 +43,7 @@ pub(crate) fn refuse(tables: &RouteTables, topic: &str) -> Result<(), ServiceErr
     let of_cluster = topic.strip_suffix(REPLY_SUFFIX).unwrap_or(topic);
     let why = if is_listed || topic.starts_with(SYSTEM_PREFIX) {
         "a system topic, which brokers need"
-    } else if tables.clusters().any(|(cluster, _)| **cluster == *of_cluster) {
+    } else if tables.clusters().any(|(cluster, _)| [topic, of_cluster].contains(&&**cluster)) {
         "a system topic of the RocketMQ cluster with its name"
     } else if tables.registrations_of(topic).next().is_some() {
         "the system topic of the broker with its name"
