@@ -27,7 +27,6 @@ use signpost_producer::{
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 
 use self::in_order::{TOGETHER_MAX, together};
 use self::source::MessageSource;
@@ -81,7 +80,8 @@ pub(crate) struct ProduceArgs {
     /// How bodies of 4 KiB and more are compressed; batches never are
     #[arg(long, value_enum, value_name = "CODEC", default_value = "zlib")]
     pub(crate) compress: Compress,
-    /// Do not wait for an answer before the next send, and retry only sends that got no answer
+    /// Send in RocketMQ's asynchronous mode, which retries only sends that got no answer; --concurrency
+    /// still limits how many are in progress
     #[arg(long = "async", conflicts_with_all = ["oneway", "batch"])]
     pub(crate) asynchronous: bool,
     /// Ask for no answers at all
@@ -203,8 +203,6 @@ struct Job {
     source: tokio::sync::Mutex<(MessageSource, u64)>,
     /// The lock needs no poisoning: a worker that panics while counting fails the command anyway.
     tally: Mutex<Tally>,
-    /// Async sends under way, until they are counted.
-    pending: TaskTracker,
     progress: ProgressBar,
     stop: CancellationToken,
 }
@@ -224,7 +222,6 @@ pub(crate) async fn run(options: ProduceArgs, format: Format) -> Result<u8, Fail
         begun: Instant::now(),
         source: tokio::sync::Mutex::new((source, 0)),
         tally: Mutex::new(Tally::new(options.topic.name())),
-        pending: TaskTracker::new(),
         progress: progress(count)?,
         stop,
         options,
@@ -237,8 +234,6 @@ pub(crate) async fn run(options: ProduceArgs, format: Format) -> Result<u8, Fail
     while let Some(ended) = workers.join_next().await {
         input = input.and(ended.map_err(Failure::failed)?);
     }
-    job.pending.close();
-    job.pending.wait().await;
     job.producer.close().await;
     let elapsed = job.begun.elapsed();
     job.progress.finish_and_clear();
@@ -292,7 +287,7 @@ impl Job {
     }
 
     /// Sends a batch or one message. The caller counts an error that is returned.
-    async fn send(self: &Arc<Self>, messages: &[Message]) -> Result<(), SendError> {
+    async fn send(&self, messages: &[Message]) -> Result<(), SendError> {
         let begun = Instant::now();
         if self.options.batch.is_some() {
             let sent = self.producer.send_batch(messages).await?;
@@ -300,16 +295,14 @@ impl Job {
         } else if self.options.oneway {
             self.producer.send_oneway(&messages[0]).await?;
             self.tally.lock().handed_over();
-        } else if self.options.asynchronous {
-            let pending = self.producer.send_async(&messages[0]).await?;
-            let job = Arc::clone(self);
-            self.pending.spawn(async move {
-                let outcome = pending.await;
-                job.tally.lock().count(&outcome, begun.elapsed());
-            });
         } else {
-            let sent = self.producer.send(&messages[0]).await?;
-            self.tally.lock().sent(&[sent], begun.elapsed());
+            // A worker waits for an asynchronous send too. Its next message would otherwise spend its timeout waiting for a
+            // permit.
+            let outcome = match self.options.asynchronous {
+                true => self.producer.send_async(&messages[0]).await?.await,
+                false => self.producer.send(&messages[0]).await,
+            };
+            self.tally.lock().count(&outcome, begun.elapsed());
         }
         Ok(())
     }

@@ -1,12 +1,17 @@
 //! `produce` and `consume` while things change around them.
 
 use std::fs;
+use std::sync::atomic::{AtomicU8, Ordering};
 
 use rustix::process::{Pid, Signal, kill_process};
+use signpost_client::types::Registration;
+use signpost_remoting::{RemotingCommand, Reply, request, response};
+use signpost_testkit::requests::answer_with;
 use signpost_testkit::wait::{until_seen, until_true};
 use tokio::io::AsyncWriteExt as _;
 
 use super::bodies;
+use crate::support::brokers::{identity, registration};
 use crate::support::cluster::{Cluster, Settings};
 
 #[tokio::test]
@@ -28,14 +33,11 @@ async fn a_file_with_an_order_key_keeps_its_order_however_it_is_sent() {
         let shown = cluster.signpost(&format!("consume {topic} -o json")).await.ok();
         assert!(bodies(&shown) == lines, "{how}: not in the order of the file");
     }
-    // Without an order key, `--async` and `--oneway` take another code path.
-    for (topic, outcome) in [("async", "1 sent"), ("oneway", "1 handed over unacknowledged")] {
-        let line =
-            format!("produce {topic} --count 1 --{topic} --attempt-timeout 30s --send-timeout 30s");
-        cluster.signpost(&line).await.exits(0, &[outcome]);
-        let show = async || cluster.signpost(&format!("consume {topic} -o json")).await.result();
-        until_seen(topic, show, |shown| bodies(shown).len() == 3001).await;
-    }
+    // Without an order key, `--oneway` takes another code path, and no answer shows that the message has arrived.
+    let line = "produce oneway --count 1 --oneway --attempt-timeout 30s --send-timeout 30s";
+    cluster.signpost(line).await.exits(0, &["1 handed over unacknowledged"]);
+    let show = async || cluster.signpost("consume oneway -o json").await.result();
+    until_seen("it is stored", show, |shown| bodies(shown).len() == 3001).await;
     // The command ends after its last batch, and not when the next one would be due.
     cluster.produce_once("batch --batch 2000 --count 2000 --rate 1").await;
 
@@ -43,6 +45,26 @@ async fn a_file_with_an_order_key_keeps_its_order_however_it_is_sent() {
     let line = "produce plain --order-key customer-7 --batch 2 --count 5 --send-timeout 300ms";
     let ended = cluster.signpost(line).await;
     ended.exits(1, &["0 sent, 2 failed", "3 not tried", "it would have overtaken"]);
+}
+
+/// The broker answers only the second send, with a refusal after which a synchronous send is retried.
+#[tokio::test]
+async fn an_async_send_has_its_own_timeout_and_is_not_retried_after_a_refusal() {
+    let (cluster, sends) = (Cluster::start(Settings::calm()).await, AtomicU8::new(0));
+    let (address, _port) = answer_with(move |_, asked| {
+        match asked.code == request::SEND_MESSAGE_V2 && sends.fetch_add(1, Ordering::Relaxed) == 1 {
+            true => Reply::Now(RemotingCommand::error(response::SYSTEM_ERROR, "as planned")),
+            false => Reply::Nothing,
+        }
+    })
+    .await;
+    let broker = Registration { address, ..registration("a", &["t"]) };
+    cluster.client().register(&identity("a"), &broker, false).await.expect("registered");
+    let line = "produce t --async --count 2 --concurrency 1 --attempt-timeout 5s --send-timeout 5s";
+    cluster
+        .signpost(line)
+        .await
+        .exits(2, &["timed out", "last error: broker a answered 1: as planned"]);
 }
 
 #[tokio::test]
