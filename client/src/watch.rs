@@ -7,7 +7,7 @@
 //! - It also **polls** the routes, in case that waiting fails in some way.
 //! - It ignores answers with a lower **index** than the one before.
 //!
-//! While no replica answers, the last table stays.
+//! While no replica answers, the last table stays, and one warning says so.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -197,20 +197,24 @@ impl WatchTask {
     /// Runs until it is cancelled or the watch is dropped.
     async fn run(mut self) {
         let has_topics = |topics: &BTreeSet<String>| !topics.is_empty();
-        let mut was_denied = false;
+        let mut last_trouble = None;
         while let Ok(topics) = self.wanted.wait_for(has_topics).await.map(|now| now.clone()) {
             let generation = self.client.history().borrow().generation;
             match self.read(&topics).await {
                 Ok(answer) => {
-                    (self.failures, was_denied) = (0, false);
+                    self.failures = 0;
+                    if last_trouble.take().is_some() {
+                        tracing::info!("routes are read again");
+                    }
                     self.publish(&topics, generation, answer);
                     self.long_poll(&topics).await;
                 }
                 Err(error) => {
-                    if error.is_denied() && !std::mem::replace(&mut was_denied, true) {
-                        tracing::warn!(%error, "routes are denied, so new queues and masters are not seen");
+                    let trouble = if error.is_denied() { "are denied" } else { "cannot be read" };
+                    if last_trouble.replace(trouble) != Some(trouble) {
+                        tracing::warn!(%error, "routes {trouble}, so new queues and masters are not seen: will try again");
                     }
-                    tracing::debug!(%error, "cannot read routes; the cached routes stay in use");
+                    tracing::debug!(%error, "the cached routes stay in use");
                     self.pause().await;
                 }
             }

@@ -166,7 +166,7 @@ impl Client {
         if timeout(self.timeout * 2, told).await.is_ok() {
             return Ok(());
         }
-        // The watch does not report its errors, so a direct call finds out what is wrong.
+        // The watch only logs its errors, so a direct call finds out what is wrong.
         self.route(ANY_TOPIC, ReadMode::AnyLocal).await?;
         Err(Error::NoRoute(format!("the routes of {topics:?} did not arrive in time")))
     }

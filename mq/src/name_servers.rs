@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use crate::brokers::{Brokers, about_topic};
-use crate::error::Error;
+use crate::error::{Error, Failures};
 
 /// The first pause after a topic was added. It doubles up to the poll interval. So a topic that is being created, as a
 /// group's retry topic is, is found soon.
@@ -118,10 +118,17 @@ impl NameServers {
         mut wanted: watch::Receiver<BTreeSet<String>>,
         tell: watch::Sender<Arc<RouteTable>>,
     ) {
-        let mut pause = FIRST_PAUSE;
+        let (mut pause, mut failures, mut has_failed) = (FIRST_PAUSE, Failures::default(), false);
         loop {
             let topics = wanted.borrow_and_update().clone();
             let answers = join_all(topics.iter().map(|topic| self.route(topic))).await;
+            let failure = answers.iter().find_map(|answer| answer.as_ref().err());
+            if let Some(error) = failures.if_new(failure) {
+                tracing::warn!(%error, "routes cannot be read, so new queues and masters are not seen: will try again");
+            }
+            if std::mem::replace(&mut has_failed, failure.is_some()) && !has_failed {
+                tracing::info!("routes are read again");
+            }
             let known = Arc::clone(&tell.borrow());
             let mut routes = BTreeMap::new();
             for (topic, answer) in topics.into_iter().zip(answers) {
@@ -130,10 +137,7 @@ impl NameServers {
                     (Ok(Some(route)), _) => Some(Arc::new(route)),
                     (_, Some(known)) => known.clone(),
                     (Ok(None), None) => None,
-                    (Err(error), None) => {
-                        tracing::debug!(topic, %error, "a route could not be read");
-                        continue;
-                    }
+                    (Err(_), None) => continue,
                 };
                 routes.insert(topic, route);
             }

@@ -12,8 +12,9 @@ use signpost_remoting::message::StoredMessage;
 use signpost_remoting::pull::PullResponse;
 use signpost_remoting::send::SendHeader;
 use signpost_remoting::{RemotingCommand, Reply, request, response};
+use signpost_testkit::logs::listen_at;
 use signpost_testkit::name_cluster::{FakeCluster, route};
-use signpost_testkit::requests::answer_with;
+use signpost_testkit::requests::{answer_with, serve_at};
 use signpost_testkit::wait::{PATIENCE, until, until_true};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -92,6 +93,29 @@ async fn a_consumer_starts_while_most_name_servers_are_frozen_or_refuse() {
     let options = Options { timeout: Duration::from_secs(3), ..Options::default() };
     let mq = Client::connect(&format!("{frozen};{frozen};{live};{broken}"), options).await.unwrap();
     mq.consumer("g").subscribe("t", "*").start().await.expect("one server is enough");
+}
+
+#[tokio::test]
+async fn an_outage_of_the_name_servers_is_warned_of() {
+    let (log, _listening) = listen_at(tracing::Level::INFO);
+    let no_topic = || Reply::Now(RemotingCommand::response(response::TOPIC_NOT_EXIST));
+    let (names, port) = answer_with(move |_, _| no_topic()).await;
+    let mq = Client::connect(&names, Options::default()).await.unwrap();
+    let _consumer = mq.consumer("g").subscribe("t", "*").start().await.unwrap();
+    drop(port);
+    until_true("a warning", || log.lines("routes cannot be read").len() == 1).await;
+    let _port = serve_at(&names, Arc::new(move |_: &_, _| no_topic())).await;
+    until_true("its end", || log.lines("routes are read again").len() == 1).await;
+}
+
+#[tokio::test]
+async fn an_ordered_consumer_says_that_it_waits_for_a_lock_if_that_takes_long() {
+    let (log, _listening) = listen_at(tracing::Level::WARN);
+    let no_lock = r#"{"consumerIdList":["c"],"lockOKMQSet":[]}"#;
+    let (address, _port) = answer_with(move |_, _| Reply::Now(success(0).with_body(no_lock))).await;
+    let _consumer = member_at(&address).ordered().start().await.unwrap();
+    assert_eq!(log.lines("lock"), [""; 0], "a handover takes a moment");
+    until_true("a warning", || log.lines("its lock").len() == 1).await;
 }
 
 /// Broker `b` is dead, and a proxy in front of it closes each connection.

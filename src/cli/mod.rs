@@ -112,8 +112,10 @@ impl Command {
         match self {
             Command::Chaos(options) if !options.as_consumer.is_empty() => "warn",
             // These warnings are expected in a chaos run: its clients send tokens in plain text, in networks that the run
-            // has made itself, and they use brokers that the run kills.
-            Command::Chaos(_) => "warn,signpost_client::token=error,signpost_mq=error",
+            // has made itself, and they use replicas and brokers that the run kills.
+            Command::Chaos(_) => {
+                "warn,signpost_client::token=error,signpost_client::watch=error,signpost_mq=error"
+            }
             service if service.is_service() => "info",
             _ => "warn",
         }

@@ -3,7 +3,7 @@
 use clap::Args;
 use serde::Serialize;
 use signpost_client::types::{BrokerData, Route};
-use signpost_client::{Answer, Client, Consistency, ReadMode, WatchOptions};
+use signpost_client::{Answer, Client, Consistency, WatchOptions};
 
 use super::target::{Freshness, Target, Topic, other_topic};
 use crate::failure::{FAILED, Failure, OK};
@@ -129,11 +129,6 @@ pub(crate) async fn run(options: &RouteArgs, format: Format) -> Result<u8, Failu
 async fn watch(client: &Client, topic: &str, format: Format) -> Result<u8, Failure> {
     let stop = stop::on_signals()?;
     let watch = client.watch([topic], WatchOptions::default()).map_err(Failure::usage)?;
-    // A watch retries silently, so one read shows a wrong address or token.
-    if let Some(Err(why)) = stop.run_until_cancelled(client.route(topic, ReadMode::AnyLocal)).await
-    {
-        output::complain(format!("signpost: {why}; trying again"));
-    }
     let mut changes = watch.changes();
     let mut last = None;
     loop {

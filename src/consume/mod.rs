@@ -39,7 +39,8 @@ const QUORUM_PATIENCE: Duration = Duration::from_secs(1);
 ///
 /// Reads each queue in its order; messages of different queues come as they arrive. Shows when each
 /// was stored (UTC), broker and queue, its offset there, its properties and its body. Ends when all
-/// that was there at the start has been shown, unless --follow is given.
+/// that was there at the start has been shown, unless --follow is given. Without --group, a broker has
+/// 30 s for each answer, whatever --timeout is.
 ///
 /// If the name cluster has no quorum and --consistency is not given, it uses the route that one replica
 /// knows, and says so.

@@ -226,10 +226,15 @@ async fn one_waiting_read_ends_with_the_next_change() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_row_of_denials_is_warned_of_once() {
+async fn each_outage_and_each_row_of_denials_is_warned_of_once() {
     let (log, _listening) = signpost_testkit::logs::listen();
     let (fake, _watch) = watching(1, WatchOptions::default()).await;
     fake.script(0, vec![Scripted::problem(401, ""); 12]);
     sleep(Duration::from_secs(600)).await;
-    assert_eq!(log.lines("routes are denied").len(), 1);
+    for mode in [Mode::Dead, Mode::Up, Mode::Dead] {
+        fake.set_mode(0, mode);
+        sleep(Duration::from_secs(600)).await;
+    }
+    let lines = ["routes are denied", "routes cannot be read", "routes are read again"];
+    assert_eq!(lines.map(|part| log.lines(part).len()), [1, 2, 2]);
 }

@@ -21,6 +21,8 @@ const HOLD: Duration = Duration::from_secs(15);
 /// How long a lock is trusted after it was asked for. Brokers keep it for 60 s.
 const LOCK_TRUSTED: Duration = Duration::from_secs(30);
 const LOCK_RENEWAL: Duration = Duration::from_secs(10);
+/// A warning is logged when a lock was refused this often in a row. That takes about 4 s, and most handovers are faster.
+const LOCK_REFUSALS_WARNED: u64 = 10;
 /// Progress is stored this often even if it has not changed. A former holder of the queue may have overwritten it, and a
 /// stock broker that is killed forgets its last seconds.
 const STORE_AGAIN: Duration = Duration::from_secs(10);
@@ -114,7 +116,7 @@ async fn follow_master(held: &Arc<HeldQueue>) {
 }
 
 async fn keep_lock(held: &Arc<HeldQueue>, end: &CancellationToken) {
-    let (settings, mut after_failure) = (&held.shared.settings, PAUSE_MIN);
+    let (settings, mut after_failure, mut refusals) = (&held.shared.settings, PAUSE_MIN, 0);
     while settings.needs_locks() && !end.is_cancelled() {
         let asked_at = Instant::now();
         let answer = async { held.calls()?.lock(&settings.client_id).await }.await;
@@ -131,6 +133,11 @@ async fn keep_lock(held: &Arc<HeldQueue>, end: &CancellationToken) {
                 Err(_) => {}
             }
         });
+        refusals = if matches!(answer, Ok(false)) { refusals + 1 } else { 0 };
+        if refusals == LOCK_REFUSALS_WARNED {
+            let (group, queue) = (&settings.group, &held.queue);
+            tracing::warn!(group, %queue, "a queue is not read until another member gives up its lock; the lock of a killed member expires within 60 s");
+        }
         let pause = if matches!(answer, Ok(true)) {
             after_failure = PAUSE_MIN;
             LOCK_RENEWAL

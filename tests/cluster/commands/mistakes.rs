@@ -53,7 +53,8 @@ async fn what_people_type_works_or_is_answered_with_what_is_right() {
         let ended = signpost(line, &variables).await;
         assert_ne!(ended.code, 0, "{line}: {ended:?}");
         let said = format!("{}{}", ended.stdout, ended.stderr);
-        assert_eq!(said.matches("RocketMQ's").count(), 1, "{line}: {said}");
+        let answer = said.lines().filter(|line| !line.contains(" WARN ")).collect::<String>();
+        assert_eq!(answer.matches("RocketMQ's").count(), 1, "{line}: {said}");
         let advice = format!("The HTTP API of this replica is at {}", cluster.http(1));
         ended.says(&[&remoting, &advice]);
     }
