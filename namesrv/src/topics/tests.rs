@@ -5,7 +5,7 @@ mod races;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use signpost_remoting::{
@@ -35,6 +35,8 @@ struct Broker {
     asked: Mutex<Vec<Asked>>,
     /// It answers nothing.
     is_frozen: AtomicBool,
+    /// When it got each request.
+    times: Mutex<Vec<Instant>>,
     /// It answers every change with this error.
     fails: Option<&'static str>,
     /// It deletes topics although it `fails`.
@@ -67,6 +69,7 @@ impl Handler for Broker {
             log.begin_term(3, 1);
         }
         self.asked.lock().push((asked.code, topic, field("writeQueueNums")));
+        self.times.lock().push(Instant::now());
         if self.is_frozen.load(Ordering::Relaxed) {
             return Reply::Nothing;
         }
@@ -482,6 +485,8 @@ async fn a_frozen_stock_broker_gets_no_further_change_until_it_answers() {
     broker.is_frozen.store(false, Ordering::Relaxed);
     until_true("it has the last change", || !scene.is_pending()).await;
     assert_eq!(changes(), [created("T", 9)]);
+    let [.., probed, changed] = broker.times.lock()[..] else { panic!("too few requests") };
+    assert!(changed - probed >= Duration::from_millis(100), "it may finish its old requests first");
 }
 
 #[tokio::test]
