@@ -12,7 +12,7 @@
 //! | [`drain`] | brokers to which producers send nothing for a while |
 //! | [`groups`] | brokers whose master the name cluster elects |
 //! | [`history`] | the last changes, and why a route is as it is |
-//! | [`todo`] | changes of topics that brokers have not made yet |
+//! | [`mod@todo`] | changes of topics that brokers have not made yet |
 //! | [`problem`] | RFC 9457 problem details and the reasons of a conflict |
 //! | [`Secret`] (this file) | text that is kept out of logs |
 //! | [`OPENAPI`] (`openapi.json`) | the description of all calls. It is not generated; tests compare it with the server |
