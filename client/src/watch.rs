@@ -20,10 +20,10 @@ use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::call::{Floor, Request};
-use crate::client::{Client, ReadMode, waiting_request};
+use crate::client::{CallResult, Client, ReadMode, waiting_request};
 use crate::connection::{Endpoint, RawAnswer};
 use crate::options::DURATION_MAX;
-use crate::outcome::{Answer, CallError, Cause};
+use crate::outcome::{Answer, Cause};
 use crate::session::History;
 use crate::types::{Route, Routes, headers};
 
@@ -110,7 +110,7 @@ impl Client {
         let options = WatchOptions { wait: within(options.wait, MAX_WAIT), poll, probe, ..options };
         let watch = RouteWatch::with_task(|wanted, table_sender| {
             let client = self.clone();
-            WatchTask { client, options, wanted, table_sender, failures: 0 }.run()
+            WatchTask { client, options, wanted, table_sender, failures: 0, trouble: None }.run()
         });
         watch.topics.send_replace(topics);
         Ok(watch)
@@ -191,38 +191,56 @@ struct WatchTask {
     wanted: watch::Receiver<BTreeSet<String>>,
     table_sender: watch::Sender<Arc<RouteTable>>,
     failures: u32,
+    /// What the last warning has said about the routes, while that still holds.
+    trouble: Option<&'static str>,
 }
 
 impl WatchTask {
     /// Runs until it is cancelled or the watch is dropped.
     async fn run(mut self) {
         let has_topics = |topics: &BTreeSet<String>| !topics.is_empty();
-        let mut last_trouble = None;
         while let Ok(topics) = self.wanted.wait_for(has_topics).await.map(|now| now.clone()) {
             let generation = self.client.history().borrow().generation;
-            match self.read(&topics).await {
+            let read = self.read(&topics).await;
+            self.report(&read);
+            match read {
                 Ok(answer) => {
                     self.failures = 0;
-                    if last_trouble.take().is_some() {
-                        tracing::info!("routes are read again");
-                    }
                     self.publish(&topics, generation, answer);
                     self.long_poll(&topics).await;
                 }
                 Err(error) => {
-                    let trouble = if error.is_denied() { "are denied" } else { "cannot be read" };
-                    if last_trouble.replace(trouble) != Some(trouble) {
-                        tracing::warn!(%error, "routes {trouble}, so new queues and masters are not seen: will try again");
-                    }
-                    tracing::debug!(%error, "the cached routes stay in use");
+                    tracing::debug!(%error, "cannot read routes; the cached routes stay in use");
                     self.pause().await;
                 }
             }
         }
     }
 
+    /// Logs when the routes may have become old, and when that is over.
+    fn report(&mut self, read: &CallResult<Routes>) {
+        let is_old = |age_ms| Duration::from_millis(age_ms) > self.options.max_quorum_age;
+        let trouble = match read {
+            Ok(answer) if answer.freshness.quorum_age_ms.is_some_and(is_old) => {
+                Some("come from a replica without a quorum")
+            }
+            Ok(_) => None,
+            Err(error) if error.is_denied() => Some("are denied"),
+            Err(_) => Some("cannot be read"),
+        };
+        let error = read.as_ref().err().map(tracing::field::display);
+        match trouble {
+            _ if trouble == self.trouble => {}
+            Some(trouble) => {
+                tracing::warn!(error, "routes {trouble}, so new queues and masters are not seen");
+            }
+            None => tracing::info!("routes are read again"),
+        }
+        self.trouble = trouble;
+    }
+
     /// Reads the routes without waiting for a change. If a linearizable read fails or is too slow, a local one follows.
-    async fn read(&self, topics: &BTreeSet<String>) -> Result<Answer<Routes>, CallError> {
+    async fn read(&self, topics: &BTreeSet<String>) -> CallResult<Routes> {
         let names = || topics.iter().map(String::as_str);
         let impatient = self.client.with_timeout(LINEARIZABLE_TIMEOUT);
         match impatient.routes(names(), ReadMode::Linearizable).await {

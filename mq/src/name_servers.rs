@@ -124,7 +124,7 @@ impl NameServers {
             let answers = join_all(topics.iter().map(|topic| self.route(topic))).await;
             let failure = answers.iter().find_map(|answer| answer.as_ref().err());
             if let Some(error) = failures.if_new(failure) {
-                tracing::warn!(%error, "routes cannot be read, so new queues and masters are not seen: will try again");
+                tracing::warn!(%error, "routes cannot be read, so new queues and masters are not seen");
             }
             if std::mem::replace(&mut has_failed, failure.is_some()) && !has_failed {
                 tracing::info!("routes are read again");

@@ -9,22 +9,25 @@ use signpost_remoting::message::RETRY_PREFIX;
 use tokio::time::{Instant, interval};
 use tokio_util::sync::CancellationToken;
 
+use super::queue::Queue;
 use super::shown::ShownMessage;
 use super::{ConsumeArgs, StartAt};
-use crate::failure::{Failure, OK};
+use crate::failure::Failure;
 use crate::output::{self, Format};
 
 /// How often a run without `--follow` checks whether it is done.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
-/// Shows messages until it is done or stopped, and then hands its queues over.
+/// Shows messages until it is done or stopped, and then hands its queues over. It takes the queues that it has read out of
+/// `unread`, and all of them if no more messages are wanted.
 pub(super) async fn run(
     mq: &Client,
     group: &str,
+    unread: &mut Vec<Queue>,
     options: &ConsumeArgs,
     format: Format,
     stop: &CancellationToken,
-) -> Result<u8, Failure> {
+) -> Result<(), Failure> {
     let start = match (options.stored_within, options.from) {
         (Some(age), _) => StartFrom::Time(SystemTime::now().checked_sub(age).unwrap_or(UNIX_EPOCH)),
         (None, StartAt::Earliest) => StartFrom::First,
@@ -32,23 +35,22 @@ pub(super) async fn run(
     };
     let tags = options.tag.as_deref().unwrap_or("*");
     let member = member(mq, group, options.topic.name(), tags);
-    let Some(builder) = stop.run_until_cancelled(member).await else { return Ok(OK) };
+    let Some(builder) = stop.run_until_cancelled(member).await else { return Ok(()) };
     let builder = builder?.subscribe(options.topic.name(), tags).start_from(start);
     let builder = if options.ordered { builder.ordered() } else { builder };
-    let Some(started) = stop.run_until_cancelled(builder.start()).await else { return Ok(OK) };
+    let Some(started) = stop.run_until_cancelled(builder.start()).await else { return Ok(()) };
     let mut consumer = started?;
     if consumer.queues().iter().all(|held| held.queue.topic != options.topic.name()) {
         output::complain("signpost: other members of the group have all queues of the topic");
     }
-    let shown = stop.run_until_cancelled(show(&mut consumer, options, format)).await;
+    let shown = stop.run_until_cancelled(show(&mut consumer, unread, options, format)).await;
     let closed = consumer.close().await;
     shown.transpose()?;
     closed.map_err(|error| {
         Failure::failed(format!(
             "the progress was not stored, so messages will come again: {error}"
         ))
-    })?;
-    Ok(OK)
+    })
 }
 
 /// A member that reads one topic, and does the group's other topics and tags no harm.
@@ -107,6 +109,7 @@ async fn member(
 
 async fn show(
     consumer: &mut Consumer,
+    unread: &mut Vec<Queue>,
     options: &ConsumeArgs,
     format: Format,
 ) -> Result<(), Failure> {
@@ -120,16 +123,19 @@ async fn show(
                 let printed = output::streamed(format, &shown, || shown.for_people());
                 if !matches!(printed, Ok(true)) {
                     delivery.release();
-                    return Ok(printed.map(drop)?);
+                    printed?;
+                    break;
                 }
                 delivery.ack();
                 left -= 1;
             }
             _ = looks.tick(), if !options.follow => {
-                let mut open = consumer.queues();
-                open.retain(|held| !is_read(held, &mut ends));
+                let (read, open): (Vec<_>, Vec<_>) =
+                    consumer.queues().into_iter().partition(|held| is_read(held, &mut ends));
+                let read = BTreeSet::from_iter(read.iter().map(|held| &held.queue));
+                unread.retain(|queue| !read.contains(&queue.identity()));
                 match open.iter().find_map(|held| Some((&held.queue, held.problem.as_ref()?))) {
-                    None if open.is_empty() => break,
+                    None if open.is_empty() => return Ok(()),
                     None => last_sound = Instant::now(),
                     Some(_) if last_sound.elapsed() < options.target.timeout => {}
                     Some((queue, why)) => return Err(Failure::failed(format!("{queue}: {why}"))),
@@ -137,6 +143,7 @@ async fn show(
             }
         }
     }
+    unread.clear();
     Ok(())
 }
 

@@ -10,19 +10,22 @@ mod group;
 mod queue;
 mod shown;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use futures_util::FutureExt as _;
+use itertools::Itertools as _;
 use signpost_client::types::Route;
-use signpost_client::{CallResult, Client as Names, ReadMode};
+use signpost_client::{Client as Names, ReadMode, WatchOptions};
 use signpost_options::parse_duration;
 use signpost_remoting::Client;
+use signpost_remoting::message::QUEUES_MAX;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use self::queue::{QueueReader, readable};
+use self::queue::{Queue, QueueReader, readable};
 use crate::cli::broker_access::BrokerAccess;
 use crate::cli::target::{Freshness, Target, Topic, other_topic};
 use crate::failure::{Failure, OK};
@@ -49,7 +52,8 @@ const QUORUM_PATIENCE: Duration = Duration::from_secs(1);
 /// progress, and moves that progress past each message that it has printed. The progress also moves
 /// past messages that do not match --tag, so give the same topic and tags as the group's other members.
 ///
-/// Exit codes: 0 shown, 1 there is no such topic or a broker could not be read, 64 wrong options.
+/// Exit codes: 0 shown, 1 there is no such topic, a broker could not be read, or the command was stopped
+/// before its end (not with --follow), 64 wrong options.
 #[derive(Debug, Args)]
 pub(crate) struct ConsumeArgs {
     #[command(flatten)]
@@ -105,10 +109,33 @@ pub(crate) async fn run(options: &ConsumeArgs, format: Format) -> Result<u8, Fai
     let (client, topic) = (options.target.client()?, options.topic.name());
     let connections = options.brokers.connections(options.target.tls())?;
     let key = options.brokers.signing_key()?;
-    let answer = route(&client, topic, options.freshness).await;
-    let answer = answer.map_err(|error| options.freshness.unanswered(error))?;
-    let Some(route) = answer.value else {
-        let other = other_topic(&client, topic).await;
+    let queues = stop.run_until_cancelled(queues(&client, options)).await.transpose()?;
+    match (queues, &options.consumer_group) {
+        (None, _) => {}
+        (Some(queues), None) => {
+            let brokers = Client::new(connections).signing_with(key);
+            let shown = show(&client, brokers, queues, options, format);
+            stop.run_until_cancelled(shown).await.transpose()?;
+        }
+        (Some(mut unread), Some(group)) => {
+            let mq = signpost_mq::Client::of_cluster(client.clone(), connections, key);
+            group::run(&mq, group, &mut unread, options, format, &stop).await?;
+            stop.run_until_cancelled(require_routed(&client, &unread, options))
+                .await
+                .transpose()?;
+        }
+    }
+    if stop.is_cancelled() && !options.follow {
+        return Err(Failure::failed(format!("stopped before the end of topic {topic}")));
+    }
+    Ok(OK)
+}
+
+/// The topic's readable queues. There is at least one.
+async fn queues(names: &Names, options: &ConsumeArgs) -> Result<Vec<Queue>, Failure> {
+    let topic = options.topic.name();
+    let Some(route) = route(names, options).await? else {
+        let other = other_topic(names, topic).await;
         let why = "or its brokers are away, which `signpost explain` tells";
         return Err(Failure::failed(format!("there is no topic {topic}, {why}{other}")));
     };
@@ -116,49 +143,77 @@ pub(crate) async fn run(options: &ConsumeArgs, format: Format) -> Result<u8, Fai
     if queues.is_empty() {
         return Err(Failure::failed(format!("topic {topic} has no readable queue")));
     }
-    if let Some(group) = &options.consumer_group {
-        let mq = signpost_mq::Client::of_cluster(client, connections, key);
-        return group::run(&mq, group, options, format, &stop).await;
-    }
-    let brokers = Client::new(connections).signing_with(key);
-    let (messages, mut arriving) = mpsc::channel(READ_AHEAD);
+    Ok(queues)
+}
+
+/// Shows the messages of these queues, without a group.
+async fn show(
+    names: &Names,
+    brokers: Client,
+    queues: Vec<Queue>,
+    options: &ConsumeArgs,
+    format: Format,
+) -> Result<(), Failure> {
+    let (topic, (messages, mut arriving)) = (options.topic.name(), mpsc::channel(READ_AHEAD));
     let reader = QueueReader { brokers, from: options.from, tags: options.tag.clone(), messages };
-    let reading = match options.follow {
-        true => JoinSet::from_iter([reader.follow(client, topic.to_owned(), queues).map(Ok)]),
-        false => JoinSet::from_iter([reader.read(queues)]),
+    let reading = if options.follow {
+        let watch = names.watch([topic], WatchOptions::default()).map_err(Failure::usage)?;
+        JoinSet::from_iter([reader.follow(watch, topic.to_owned(), queues).map(Ok)])
+    } else {
+        JoinSet::from_iter([reader.read(queues)])
     };
     for _ in 0..options.count.unwrap_or(u64::MAX) {
-        let Some(next) = stop.run_until_cancelled(arriving.recv()).await else { break };
-        let Some(message) = next else {
+        let Some(message) = arriving.recv().await else {
             // All queues have ended, and some may have failed.
-            reading.join_all().await.into_iter().collect::<Result<(), _>>()?;
-            break;
+            return reading.join_all().await.into_iter().collect();
         };
         if !output::streamed(format, &message, || message.for_people())? {
             break;
         }
     }
-    Ok(OK)
+    Ok(())
+}
+
+/// Fails if a queue that this member has not read has left the route. Those that are still there belong to other members.
+async fn require_routed(
+    names: &Names,
+    unread: &[Queue],
+    options: &ConsumeArgs,
+) -> Result<(), Failure> {
+    if unread.is_empty() {
+        return Ok(());
+    }
+    let route = route(names, options).await?.unwrap_or_default();
+    let routed = BTreeSet::from_iter(route.readable_queues(QUEUES_MAX));
+    let gone = unread.iter().filter(|queue| !routed.contains(&(&queue.broker, queue.id)));
+    match gone.map(|queue| &queue.broker).unique().join(", ") {
+        brokers if brokers.is_empty() => Ok(()),
+        brokers => Err(Failure::failed(format!(
+            "queues of {brokers} have left the route before they were read to their ends"
+        ))),
+    }
 }
 
 /// The topic's route. Without `--consistency`, one replica's answer is enough while there is no quorum, and a warning
 /// says so.
-async fn route(names: &Names, topic: &str, freshness: Freshness) -> CallResult<Option<Route>> {
-    if let Some(mode) = freshness.asked() {
-        return names.route(topic, mode).await;
+async fn route(names: &Names, options: &ConsumeArgs) -> Result<Option<Route>, Failure> {
+    let (topic, unanswered) = (options.topic.name(), |error| options.freshness.unanswered(error));
+    if let Some(mode) = options.freshness.asked() {
+        return Ok(names.route(topic, mode).await.map_err(unanswered)?.value);
     }
     let begun = Instant::now();
     let patience = names.call_timeout().min(QUORUM_PATIENCE);
     if let Ok(answer) = names.with_timeout(patience).route(topic, ReadMode::Linearizable).await {
-        return Ok(answer);
+        return Ok(answer.value);
     }
     let left = names.call_timeout().saturating_sub(begun.elapsed()).max(patience);
-    let answer = names.with_timeout(left).route(topic, ReadMode::AnyLocal).await?;
+    let answer =
+        names.with_timeout(left).route(topic, ReadMode::AnyLocal).await.map_err(unanswered)?;
     output::complain(format!(
         "signpost: no quorum of the name cluster answers: read by the route that {} knows, which may be old",
         answer.freshness.replica
     ));
-    Ok(answer)
+    Ok(answer.value)
 }
 
 #[cfg(test)]

@@ -10,9 +10,9 @@ use std::time::{Duration, SystemTime};
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
+use signpost_client::RouteWatch;
 use signpost_client::types::Route;
-use signpost_client::{Client as Names, ReadMode};
-use signpost_mq::StartFrom;
+use signpost_mq::{MessageQueue, StartFrom};
 use signpost_remoting::body::heartbeat::{SUBSCRIBE_ALL, TAG};
 use signpost_remoting::broker::OffsetResponseHeader;
 use signpost_remoting::message::{QUEUES_MAX, StoredMessage, TOOLS_GROUP, properties, unix_ms};
@@ -34,8 +34,6 @@ const MAX_MESSAGES: i32 = 32;
 const HOLD: Duration = Duration::from_secs(15);
 /// The timeout of a request. It exceeds `HOLD`, because stock brokers check held pulls only every 5 s.
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// How often the route of a followed topic is read again.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause before a broker is asked again, after it had no messages or did not answer.
 const PAUSE: Duration = Duration::from_millis(100);
 
@@ -46,6 +44,13 @@ pub(super) struct Queue {
     pub(super) broker: String,
     pub(super) address: Option<String>,
     pub(super) id: u32,
+}
+
+impl Queue {
+    pub(super) fn identity(&self) -> MessageQueue {
+        let (topic, broker_name) = (self.topic.clone(), self.broker.clone());
+        MessageQueue { topic, broker_name, queue_id: self.id }
+    }
 }
 
 /// The readable queues. Those of a broker without a master count too, so that it is not left out silently.
@@ -105,10 +110,10 @@ impl QueueReader {
 
     /// Follows these queues and all that are added: over restarts of brokers and replicas, and to a broker's new
     /// address. It runs until its task is aborted.
-    pub(super) async fn follow(self, names: Names, topic: String, mut queues: Vec<Queue>) {
-        names.follow_members();
+    pub(super) async fn follow(self, watch: RouteWatch, topic: String, mut queues: Vec<Queue>) {
         let mut masters = BTreeMap::<String, Arc<Mutex<Master>>>::new();
-        let (mut known, mut reading, mut last_failure) = (BTreeSet::new(), JoinSet::new(), None);
+        let (mut known, mut reading, mut changes) =
+            (BTreeSet::new(), JoinSet::new(), watch.changes());
         // With `--from latest`, a queue that is found later is read from the time at which this command started.
         let (mut begin, later) = match self.from {
             StartAt::Earliest => (StartFrom::First, StartFrom::First),
@@ -126,17 +131,10 @@ impl QueueReader {
                 }
             }
             begin = later;
-            sleep(LOOK_INTERVAL).await;
-            // Without an answer, and while the topic has no route, the queues stay as they were.
-            match names.route(&topic, ReadMode::Local).await.map(|answer| answer.value) {
-                Ok(Some(route)) => (queues, last_failure) = (readable(&topic, &route), None),
-                // An outage is reported once, and so is a denial that follows it.
-                Err(error)
-                    if last_failure.replace(error.is_denied()) != Some(error.is_denied()) =>
-                {
-                    complain(format!("signpost: new queues and masters are not seen: {error}"));
-                }
-                _ => {}
+            changes.changed().await.expect("the watch runs until it is dropped");
+            // While the topic has no route, the queues stay as they were.
+            if let Some(Some(route)) = changes.borrow_and_update().routes.get(&topic) {
+                queues = readable(&topic, route);
             }
         }
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
-use signpost_client::Options;
+use signpost_client::{Options, RouteWatch};
 use signpost_remoting::message::StoredMessage;
 use signpost_remoting::pull::{PullHeader, PullResponse, sys_flag};
 use signpost_remoting::{
@@ -86,6 +86,10 @@ fn reader(from: StartAt, tags: Option<&str>) -> (QueueReader, mpsc::Receiver<Sho
     (QueueReader { brokers, from, tags: tags.map(str::to_owned), messages }, arriving)
 }
 
+fn watch(names: &signpost_client::Client) -> RouteWatch {
+    names.watch(["t"], Default::default()).expect("a valid topic")
+}
+
 async fn offsets(queue: &Queue, from: StartAt, tags: Option<&str>) -> Vec<i64> {
     let (reader, mut arriving) = reader(from, tags);
     reader.read(vec![queue.clone()]).await.expect("read to its end");
@@ -118,7 +122,7 @@ async fn what_arrives_is_shown_once_over_a_broker_s_restart() {
     let (reader, mut arriving) = reader(StartAt::Earliest, None);
     // No replica answers, so the queues stay as they are.
     let nobody = signpost_client::Client::new(["127.0.0.1:1"], Options::default()).expect("valid");
-    let following = tokio::spawn(reader.follow(nobody, "t".to_owned(), vec![queue]));
+    let following = tokio::spawn(reader.follow(watch(&nobody), "t".to_owned(), vec![queue]));
     let mut next = async || {
         let message = timeout(PATIENCE, arriving.recv()).await.expect("in time");
         message.expect("it goes on").queue_offset
@@ -142,7 +146,11 @@ async fn a_queue_that_is_found_later_is_followed_although_its_broker_s_clock_is_
     let names = signpost_testkit::name_cluster::FakeCluster::new(1);
     names.put_route("t", &[("b", &queue.address.expect("a master"))]);
     let (reader, mut arriving) = reader(StartAt::Latest, None);
-    tokio::spawn(reader.follow(names.client(Options::default()), "t".to_owned(), Vec::new()));
+    tokio::spawn(reader.follow(
+        watch(&names.client(Options::default())),
+        "t".to_owned(),
+        Vec::new(),
+    ));
     let shown = timeout(PATIENCE, arriving.recv()).await.expect("in time");
     assert_eq!(shown.expect("it goes on").queue_offset, FIRST + 1);
 }

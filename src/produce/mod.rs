@@ -11,7 +11,7 @@ mod source;
 mod tally;
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -212,7 +212,9 @@ pub(crate) async fn run(options: ProduceArgs, format: Format) -> Result<u8, Fail
     if let Some(warning) = options.tag_warning() {
         tracing::warn!("{warning}");
     }
-    let source = MessageSource::open(&options).await?;
+    // Opening a named pipe waits for its writer.
+    let source = stop.run_until_cancelled(MessageSource::open(&options)).await;
+    let source = source.ok_or_else(|| Failure::failed("stopped before anything was sent"))??;
     let config = options.config()?;
     let producer = Producer::start(&options.target.client()?, config.clone());
     let count = source.count();
@@ -239,7 +241,10 @@ pub(crate) async fn run(options: ProduceArgs, format: Format) -> Result<u8, Fail
     job.progress.finish_and_clear();
     let stopped_at = job.source.lock().await.0.lines_read().filter(|_| job.stop.is_cancelled());
     // A pipe may have no end, so that a signal is the normal way to finish.
-    let is_file = job.options.input.as_ref().is_some_and(|path| path.is_file());
+    let is_file = match &job.options.input {
+        Some(path) if path == Path::new("-") => Path::new("/dev/stdin").is_file(),
+        path => path.as_deref().is_some_and(Path::is_file),
+    };
     if let Some((read, false)) = stopped_at.filter(|_| is_file) {
         let text =
             format!("stopped after {read} messages were read: the rest of the input is not sent");

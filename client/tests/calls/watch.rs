@@ -226,7 +226,7 @@ async fn one_waiting_read_ends_with_the_next_change() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn each_outage_and_each_row_of_denials_is_warned_of_once() {
+async fn each_outage_denial_and_loss_of_the_quorum_is_warned_of_once() {
     let (log, _listening) = signpost_testkit::logs::listen();
     let (fake, _watch) = watching(1, WatchOptions::default()).await;
     fake.script(0, vec![Scripted::problem(401, ""); 12]);
@@ -235,6 +235,9 @@ async fn each_outage_and_each_row_of_denials_is_warned_of_once() {
         fake.set_mode(0, mode);
         sleep(Duration::from_secs(600)).await;
     }
-    let lines = ["routes are denied", "routes cannot be read", "routes are read again"];
-    assert_eq!(lines.map(|part| log.lines(part).len()), [1, 2, 2]);
+    fake.state().replicas[0].quorum_age_ms = 6_000;
+    fake.set_mode(0, Mode::Up);
+    sleep(Duration::from_secs(600)).await;
+    let parts = ["are denied", "cannot be read", "are read again", "come from a replica without"];
+    assert_eq!(parts.map(|part| log.lines(&format!("routes {part}")).len()), [1, 2, 2, 1]);
 }

@@ -12,6 +12,7 @@ use crate::support::brokers::{identity, listed, registration};
 use crate::support::calls;
 use crate::support::cluster::Cluster;
 use crate::support::consumers::program;
+use crate::support::process::Process;
 use crate::support::program::signpost;
 
 #[tokio::test]
@@ -88,6 +89,18 @@ async fn each_broker_that_has_only_slaves_is_named() {
     let silent = Registration { address, ..registration("x", &["orders"]) };
     client.register(&identity("x"), &silent, false).await.expect("registered");
     member.says(&format!("queue=orders@x:0 error={}", silent.address)).await;
+
+    // Without --follow, queues that were not read make it a failure: if it is stopped, and if they leave the route.
+    let [mut stopped, mut left] = ["h", "i"]
+        .map(|group| cluster.spawn(group, &format!("consume orders --group {group} --timeout 1m")));
+    stopped.says("hello").await;
+    assert_eq!(stopped.try_stop().await.code(), Some(1));
+    left.says("hello").await;
+    for (name, id) in [("x", 0), ("x", 1), ("y", 1)] {
+        client.unregister(&BrokerIdentity { id, ..identity(name) }, None, None).await.expect(name);
+    }
+    assert_eq!(left.ended().await.code(), Some(1));
+    assert!(left.log().contains("queues of x, y have left"), "{}", left.log());
 }
 
 #[tokio::test]
@@ -136,23 +149,34 @@ async fn another_topic_takes_neither_the_queues_nor_the_retries_of_a_group() {
 async fn a_stopped_produce_says_that_input_is_left() {
     let (cluster, _broker) = Cluster::with_broker(settings()).await;
     let mq = program::connect(&cluster.namesrv()).await;
-    program::create(&mq, "orders", 1, 1).await;
     let input = cluster.path("input");
     std::fs::write(&input, "line\n".repeat(1000)).expect("written");
-    let line = format!("produce orders --rate 1 --input {}", input.display());
-    let mut producer = cluster.spawn("produce", &line);
-    program::gets(&mut program::member(&mq, "g", "orders").await, &["line"]).await;
-    assert!(!producer.try_stop().await.success());
-    let said = producer.log();
-    assert!(said.contains("not tried") && said.contains("the rest of the input is not sent"));
+    for (topic, how) in [("named", "$1"), ("redirected", "- <$1")] {
+        program::create(&mq, topic, 1, 1).await;
+        let script = format!("exec $0 produce {topic} --rate 1 --namesrv $2 --input {how}");
+        let mut shell = Command::new("sh");
+        shell
+            .args(["-c", &script, env!("CARGO_BIN_EXE_signpost")])
+            .arg(&input)
+            .arg(cluster.namesrv());
+        let mut producer = Process::start(topic, shell, &cluster.path(topic));
+        program::gets(&mut program::member(&mq, topic, topic).await, &["line"]).await;
+        assert!(!producer.try_stop().await.success(), "{topic}");
+        let said = producer.log();
+        assert!(said.contains("not tried") && said.contains("the rest of the input is not sent"));
+    }
 
     // A pipe may never end, so stopping the command by a signal is not a failure.
     std::fs::remove_file(&input).expect("removed");
     assert!(Command::new("mkfifo").arg(&input).status().expect("it runs").success());
+    let line = format!("produce piped --rate 1 --input {}", input.display());
+    let mut without_writer = cluster.spawn("waiting", &format!("{line} --tag *"));
+    without_writer.says("leave --tag out").await;
+    assert_eq!(without_writer.try_stop().await.code(), Some(1));
     let _open = std::fs::File::options().read(true).write(true).open(&input).expect("opened");
     std::fs::write(&input, "piped\n").expect("written");
     program::create(&mq, "piped", 1, 1).await;
-    let mut producer = cluster.spawn("produce", &line.replacen("orders", "piped", 1));
+    let mut producer = cluster.spawn("produce", &line);
     program::gets(&mut program::member(&mq, "h", "piped").await, &["piped"]).await;
     producer.stop().await;
 }
