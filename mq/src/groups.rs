@@ -78,7 +78,8 @@ impl GroupStatus {
 
 impl Client {
     /// The consumer groups that have members or progress, sorted by name; or only the one that is named. The second
-    /// list has an error for each broker that could not be asked, and one if routes could not be read: the first may then lack queues.
+    /// list has an error for each broker that could not be asked, and one if the name cluster has no quorum or routes
+    /// could not be read: the first may then lack groups or queues.
     ///
     /// # Errors
     /// The name cannot be a group's, or the name service does not answer.
@@ -87,10 +88,18 @@ impl Client {
         only: Option<&str>,
     ) -> Result<(Vec<GroupStatus>, Vec<Error>), Error> {
         only.map(check_group).transpose()?;
-        let (masters, brokers) = (self.masters(ReadMode::Local).await?, self.brokers(None));
+        let (mut errors, brokers) = (Vec::new(), self.brokers(None));
+        let masters = match self.masters(ReadMode::Linearizable).await {
+            // Without a quorum, the brokers that one replica knows are asked.
+            Err(Error::NameCluster(error)) if error.status() == Some(503) => {
+                errors.push(error.into());
+                self.masters(ReadMode::Local).await?
+            }
+            masters => masters?,
+        };
         let asked = masters.values().flatten().map(|at| groups_at(&brokers, at, only));
         let answers = join_all(asked).await;
-        let (mut groups, mut errors) = (BTreeMap::<String, GroupStatus>::new(), Vec::new());
+        let mut groups = BTreeMap::<String, GroupStatus>::new();
         for (name, _) in masters.iter().filter(|(_, address)| address.is_none()) {
             errors.push(Error::NoRoute(format!("broker {name} has no master")));
         }

@@ -94,12 +94,14 @@ pub(crate) async fn run(options: &AccessArgs, format: Format) -> Result<u8, Fail
         AccessAction::Refusals => {
             let refusals = client.refusals().await?.value;
             output::answer(format, &refusals, || shown::refusals(&refusals))?;
+            require_all_members(&refusals)?;
         }
         AccessAction::Dismiss => {
             let forgotten = client.forget_refusals().await?.value;
             output::answer(format, &forgotten, || {
                 format!("forgotten:\n{}", shown::refusals(&forgotten))
             })?;
+            require_all_members(&forgotten)?;
         }
         AccessAction::BrokerKey { import: Some(file), access_key, .. } => {
             let key = key_file::read("import", file, access_key.as_deref())?;
@@ -112,6 +114,16 @@ pub(crate) async fn run(options: &AccessArgs, format: Format) -> Result<u8, Fail
         }
     }
     Ok(OK)
+}
+
+/// An empty list must not pass for proof that nothing is refused, if a member has not sent its part.
+fn require_all_members(refusals: &Refusals) -> Result<(), Failure> {
+    match refusals.missing_members.is_empty() {
+        true => Ok(()),
+        false => {
+            Err(Failure::failed("not all replicas have answered: repeat this when they are back"))
+        }
+    }
 }
 
 async fn read(client: &Client, freshness: Freshness) -> Result<AccessStatus, Failure> {

@@ -86,6 +86,8 @@ pub(crate) enum AccessAction {
         anonymous_reads: Option<bool>,
     },
     /// Lists what was refused, or would have been in `mode enforced`; a replica forgets it after 24 hours or a restart
+    ///
+    /// Exits with 1 if a replica has not sent its list, as `dismiss` does.
     Refusals,
     /// Clears the list of `refusals`, and shows what was in it
     Dismiss,

@@ -16,7 +16,8 @@ use crate::output::{self, Format, Table};
 /// Asks every master. The lag is the number of messages between a group's stored progress and the
 /// ends of its queues. Broadcasting consumers store no progress at brokers.
 ///
-/// Exit codes: 0 listed, 1 there is no such group or a broker could not be asked, 64 wrong options.
+/// Exit codes: 0 listed, 1 there is no such group, or the list may be incomplete because a broker could not
+/// be asked or the name cluster has no quorum, 64 wrong options.
 #[derive(Debug, Args)]
 pub(crate) struct ConsumersArgs {
     #[command(flatten)]

@@ -118,6 +118,8 @@ async fn without_a_quorum_messages_are_shown_and_other_answers_say_how_to_read_a
     assert_eq!((lonely.code, &lonely.stdout), (0, &shown.stdout), "{lonely:?}");
     assert!(lonely.stderr.contains("no quorum"), "{lonely:?}");
 
+    cluster.signpost("consumers --timeout 2s").await.exits(1, &["GROUP", "incomplete", "503"]);
+
     let strict = "consume orders --consistency linearizable";
     for line in ["route orders", "brokers", "topic list", strict] {
         let ended = cluster.signpost(&format!("{line} --timeout 2s")).await;
