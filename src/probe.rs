@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use serde::de::DeserializeOwned;
 use signpost_client::types::ClusterStatus;
 use signpost_client::{Dial, Secret};
@@ -44,13 +45,12 @@ impl Prober {
     /// Warnings about addresses `host:port` that speak RocketMQ's protocol instead of HTTP: RocketMQ's users tend to give
     /// that port. It also reports HTTP error answers, unless `has_told` says that they have been shown already.
     pub(crate) async fn wrong_ports(&self, replicas: &[String], has_told: bool) -> Vec<String> {
-        let mut wrong = Vec::new();
-        for replica in replicas {
+        let each = replicas.iter().map(async |replica| {
             // HTTP is tried first, so that an HTTP port gets no frame that it cannot read. A replica's port for
             // RocketMQ's protocol answers HTTP too, and names the right port.
             match self.get(replica, "/livez", PROTOCOL_PATIENCE).await {
                 Ok(answered) if answered.status != 200 && !has_told => {
-                    wrong.push(format!("{replica} answers {}", answered.text()));
+                    Some(format!("{replica} answers {}", answered.text()))
                 }
                 Err(_) if speaks_rocketmq(replica).await => {
                     let port = port_of(replica).parse::<u16>().unwrap_or(0);
@@ -58,15 +58,15 @@ impl Prober {
                         0 => String::new(),
                         port => format!("; try {}:{port}", host_of(replica)),
                     };
-                    wrong.push(format!(
+                    Some(format!(
                         "{replica} is a port of RocketMQ's own protocol ({REMOTING_PORT} by default), and HTTP is \
                          needed here ({HTTP_PORT} by default){probably}"
-                    ));
+                    ))
                 }
-                _ => {}
+                _ => None,
             }
-        }
-        wrong
+        });
+        join_all(each).await.into_iter().flatten().collect()
     }
 
     async fn get(&self, replica: &str, path: &str, within: Duration) -> Result<Answer, String> {

@@ -2,13 +2,19 @@
 
 use std::io::{self, Read as _};
 use std::pin::pin;
+use std::time::Duration;
 
 use futures_util::future::select;
 use tokio::signal::unix::{SignalKind, signal};
+use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
+use tracing::Level;
 
 use crate::failure::CUT_SHORT;
 use crate::logging;
+
+/// A command that logs only warnings says that it is stopping if that takes longer than this.
+const QUIET_STOP_MAX: Duration = Duration::from_secs(2);
 
 /// A token that is cancelled at the first SIGTERM or SIGINT; the second ends the process at once.
 pub(crate) fn on_signals() -> io::Result<CancellationToken> {
@@ -20,6 +26,12 @@ pub(crate) fn on_signals() -> io::Result<CancellationToken> {
         select(pin!(terminate.recv()), pin!(interrupt.recv())).await;
         token.cancel();
         tracing::info!("stopping; a second signal ends it at once");
+        if !tracing::enabled!(Level::INFO) {
+            tokio::spawn(async {
+                sleep(QUIET_STOP_MAX).await;
+                tracing::warn!("still stopping; a second signal ends it at once");
+            });
+        }
         select(pin!(terminate.recv()), pin!(interrupt.recv())).await;
         logging::end(None);
         std::process::exit(i32::from(CUT_SHORT));

@@ -97,7 +97,12 @@ pub(super) async fn run(options: &Import, format: Format) -> Result<(), Failure>
             (Ok(missing), Change::Topic { .. }) => {
                 imported.topics += 1;
                 for MissingBroker { broker, reason } in missing {
-                    imported.reasons.insert(broker.clone(), reason);
+                    // A broker that hangs slows all its topics down, so it is named at once.
+                    if imported.reasons.insert(broker.clone(), reason).is_none() {
+                        output::complain(format!(
+                            "signpost: broker {broker} has not taken {change}; going on"
+                        ));
+                    }
                     *imported.missing_brokers.entry(broker).or_default() += 1;
                 }
             }

@@ -14,8 +14,8 @@ use crate::output::{self, Format};
 use crate::stop;
 use crate::units::utc_time;
 
-/// How long one call of `--follow` waits for changes.
-const WAIT: Duration = Duration::from_secs(20);
+/// How long one call of `--follow` waits for changes. An outage is reported only after this time and `--timeout`.
+const WAIT: Duration = Duration::from_secs(3);
 /// The pause between two calls of `--follow` while no replica answers.
 const PAUSE: Duration = Duration::from_secs(1);
 /// The most events that a replica returns in one answer.
@@ -95,6 +95,9 @@ async fn follow(
     loop {
         match client.events(&query, freshness.mode()).await {
             Ok(answer) => {
+                if is_waiting {
+                    output::complain("signpost: the name cluster answers again");
+                }
                 if !show(&answer.value, query.after, format)? {
                     return Ok(());
                 }
