@@ -16,11 +16,15 @@ pub(crate) const TRACE_TOPIC: &str = "RMQ_SYS_TRACE_TOPIC";
 /// Whether a name is legal: letters, digits, `%`, `|`, `-`, `_`, at most 127 bytes. The error continues a sentence
 /// that begins with the name's role.
 pub(crate) fn check(name: &str) -> Result<(), String> {
+    check_within(name, MAX_TOPIC_BYTES)
+}
+
+fn check_within(name: &str, most: usize) -> Result<(), String> {
     match name.len() {
         0 => Err("must not be empty".to_owned()),
-        1..=MAX_TOPIC_BYTES if has_legal_characters(name) => Ok(()),
-        1..=MAX_TOPIC_BYTES => Err("may contain only letters, digits, %, |, - and _".to_owned()),
-        bytes => Err(format!("must have at most {MAX_TOPIC_BYTES} bytes, it has {bytes}")),
+        bytes if bytes > most => Err(format!("must have at most {most} bytes, it has {bytes}")),
+        _ if has_legal_characters(name) => Ok(()),
+        _ => Err("may contain only letters, digits, %, |, - and _".to_owned()),
     }
 }
 
@@ -30,8 +34,7 @@ pub(crate) fn check_topic(name: &str) -> Result<(), Refused> {
 
 /// Refuses what cannot be the name of a group: it must be legal with the prefix of its retry topic, too.
 pub(crate) fn check_group(name: &str) -> Result<(), Refused> {
-    check(name)
-        .and_then(|()| check(&format!("{RETRY_PREFIX}{name}")))
+    check_within(name, MAX_TOPIC_BYTES - RETRY_PREFIX.len())
         .map_err(|problem| Refused::system(format!("the group's name {problem}")))
 }
 
@@ -53,8 +56,10 @@ mod tests {
         for bad in ["", "a b", "é", "a/b", "a\u{0}", &"t".repeat(128)] {
             assert!(check(bad).is_err(), "{bad}");
         }
-        for bad in ["", "a b", "a@b", &"g".repeat(121)] {
+        for bad in ["", "a b", "a@b"] {
             assert!(check_group(bad).is_err(), "{bad}");
         }
+        let too_long = check_group(&"g".repeat(121)).expect_err("too long").remark;
+        assert!(too_long.ends_with("at most 120 bytes, it has 121"), "{too_long}");
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use signpost_remoting::body::Subscription;
+use signpost_remoting::body::{Subscription, SubscriptionGroup};
 use signpost_remoting::pull::{PullHeader, PullResponse, sys_flag};
 use signpost_remoting::{Connection, RemotingCommand, perm, response};
 use tokio::time::Instant;
@@ -37,6 +37,8 @@ struct Pull {
     from: i64,
     limits: Limits,
     tag_hashes: Arc<[i32]>,
+    /// The version of the group's subscription that the consumer knows. `None` means that the request has its own tags.
+    sub_version: Option<i64>,
     hold: Option<Duration>,
     /// The consumer says that it has finished all messages before `from`.
     has_finished: bool,
@@ -77,15 +79,8 @@ impl Service {
 
     async fn check_pull(&self, header: &PullHeader) -> Result<Pull, Refused> {
         let group = self.groups.ensure(&header.consumer_group).await?;
-        if !group.consume_enable {
-            let text = format!("subscription group no permission, {}", header.consumer_group);
-            return Err(Refused::new(response::NO_PERMISSION, text));
-        }
-        let queue_id = u32::try_from(header.queue_id).unwrap_or(u32::MAX);
-        if self.readable(&header.topic, Some(queue_id))?.perm & perm::READ == 0 {
-            let text = format!("the topic[{}] pulling message is forbidden", header.topic);
-            return Err(Refused::new(response::NO_PERMISSION, text));
-        }
+        self.check_access(&group, &header.topic, header.queue_id)?;
+        let has_own_tags = header.has(sys_flag::SUBSCRIPTION);
         let messages = usize::try_from(header.max_msg_nums).unwrap_or(0).clamp(1, MESSAGES_MAX);
         let bytes = header.max_msg_bytes.and_then(|bytes| usize::try_from(bytes).ok());
         let bytes = bytes.filter(|bytes| *bytes > 0).unwrap_or(BYTES_DEFAULT).min(BYTES_MAX);
@@ -97,7 +92,11 @@ impl Service {
             queue_id: header.queue_id,
             from: header.queue_offset,
             limits: Limits { messages, bytes },
-            tag_hashes: self.tag_hashes(header, group.consume_broadcast_enable)?,
+            tag_hashes: match has_own_tags {
+                true => own_tag_hashes(header)?,
+                false => self.tag_hashes_of(&group, &header.topic, header.sub_version)?,
+            },
+            sub_version: (!has_own_tags).then_some(header.sub_version),
             hold: hold.map(|hold| hold.min(HOLD_MAX)),
             // A pull that does not wait may be a peek, while the consumer is at another offset.
             has_finished: hold.is_some() && header.commit_offset == header.queue_offset,
@@ -107,25 +106,50 @@ impl Service {
         })
     }
 
-    /// The [`Subscription::wanted_hashes`] of the request itself, or else of the group's heartbeats.
-    fn tag_hashes(&self, header: &PullHeader, may_broadcast: bool) -> Result<Arc<[i32]>, Refused> {
-        if header.has(sys_flag::SUBSCRIPTION) {
-            let expression_type = header.expression_type.clone().unwrap_or_default();
-            check_expression(&Subscription { expression_type, ..Subscription::default() })?;
-            let expression = header.subscription.as_deref().unwrap_or_default();
-            let parsed = Subscription::of_tags(&header.topic, expression);
-            return parsed.map(|own| own.wanted_hashes().into()).map_err(|error| {
-                let text = format!("parse the consumer's subscription failed: {error}");
-                Refused::new(response::SUBSCRIPTION_PARSE_FAILED, text)
-            });
+    /// Whether a held pull would still be allowed, and get the same tags.
+    fn is_current(&self, pull: &Pull) -> bool {
+        let group = self.groups.get(&pull.group);
+        let group = group.unwrap_or_else(|| SubscriptionGroup::named(&pull.group));
+        let has_same_tags = |version| {
+            self.tag_hashes_of(&group, &pull.topic, version).is_ok_and(|now| now == pull.tag_hashes)
+        };
+        self.check_access(&group, &pull.topic, pull.queue_id).is_ok()
+            && pull.sub_version.is_none_or(has_same_tags)
+    }
+
+    /// Checks that the group may consume, and that the queue may be read.
+    fn check_access(
+        &self,
+        group: &SubscriptionGroup,
+        topic: &str,
+        queue_id: i32,
+    ) -> Result<(), Refused> {
+        if !group.consume_enable {
+            let text = format!("subscription group no permission, {}", group.group_name);
+            return Err(Refused::new(response::NO_PERMISSION, text));
         }
+        let queue_id = u32::try_from(queue_id).unwrap_or(u32::MAX);
+        if self.readable(topic, Some(queue_id))?.perm & perm::READ == 0 {
+            let text = format!("the topic[{topic}] pulling message is forbidden");
+            return Err(Refused::new(response::NO_PERMISSION, text));
+        }
+        Ok(())
+    }
+
+    /// The [`Subscription::wanted_hashes`] of the group's heartbeats, which must have at least this version.
+    fn tag_hashes_of(
+        &self,
+        group: &SubscriptionGroup,
+        topic: &str,
+        version: i64,
+    ) -> Result<Arc<[i32]>, Refused> {
         let refused = |code, text: &str| Err(Refused::new(code, text));
-        match self.clients.lock().subscribed(&header.consumer_group, &header.topic) {
+        match self.clients.lock().subscribed(&group.group_name, topic) {
             Err(text) => refused(response::SUBSCRIPTION_NOT_EXIST, text),
-            Ok((_, true)) if !may_broadcast => {
+            Ok((_, true)) if !group.consume_broadcast_enable => {
                 refused(response::NO_PERMISSION, "the consumer group may not broadcast")
             }
-            Ok((subscription, _)) if subscription.sub_version < header.sub_version => {
+            Ok((subscription, _)) if subscription.sub_version < version => {
                 let text = "the consumer's subscription not latest";
                 refused(response::SUBSCRIPTION_NOT_LATEST, text)
             }
@@ -179,6 +203,11 @@ impl Service {
                 () = tokio::time::sleep_until(deadline) => return Ok(batch),
                 () = self.held.end.cancelled() => return Ok(batch),
             }
+            // The consumer has to pull again. A Java client filters this answer by the tags that it had when it asked, so
+            // it would drop the messages of a tag that it has added meanwhile.
+            if !self.is_current(pull) {
+                return Ok(batch);
+            }
         }
     }
 
@@ -222,6 +251,18 @@ impl Service {
         }
         Ok(batch)
     }
+}
+
+/// The [`Subscription::wanted_hashes`] of a request that carries its subscription.
+fn own_tag_hashes(header: &PullHeader) -> Result<Arc<[i32]>, Refused> {
+    let expression_type = header.expression_type.clone().unwrap_or_default();
+    check_expression(&Subscription { expression_type, ..Subscription::default() })?;
+    let expression = header.subscription.as_deref().unwrap_or_default();
+    let parsed = Subscription::of_tags(&header.topic, expression);
+    parsed.map(|own| own.wanted_hashes().into()).map_err(|error| {
+        let text = format!("parse the consumer's subscription failed: {error}");
+        Refused::new(response::SUBSCRIPTION_PARSE_FAILED, text)
+    })
 }
 
 fn answer(pull: &Pull, batch: Batch) -> RemotingCommand {

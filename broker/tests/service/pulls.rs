@@ -146,6 +146,32 @@ async fn refusals() {
 }
 
 #[tokio::test]
+async fn a_held_pull_neither_delivers_nor_skips_after_a_change_of_the_tags_the_topic_or_the_group()
+{
+    let stage = Stage::with_messages("T", 0, &["before"]).await;
+    let (producer, consumer) = (stage.producer(), stage.client("c"));
+    consumer.subscribe(&[("T", "Other")]).await;
+    for (from, change) in (1..).zip(["tags", "topic", "group"]) {
+        assert_eq!(consumer.call(17, &topic_fields("T", "4", "6")).await.code, 0);
+        let meanwhile = async {
+            consumer.until_pulls_are_held(1).await;
+            match change {
+                // These heartbeats have one version, so the tags change only if the topic is left first.
+                "tags" => {
+                    consumer.subscribe(&[]).await;
+                    consumer.subscribe(&[("T", "Other || TagA")]).await;
+                }
+                "topic" => drop(consumer.call(17, &topic_fields("T", "4", "2")).await),
+                _ => drop(consumer.post(200, r#"{"groupName":"g","consumeEnable":false}"#).await),
+            }
+            producer.store("T", 0, &["after"]).await;
+        };
+        let (pulled, ()) = tokio::join!(consumer.pull_held("T", 0, from, 20_000), meanwhile);
+        assert_eq!((pulled.code, pulled.next), (response::PULL_NOT_FOUND, from), "{change}");
+    }
+}
+
+#[tokio::test]
 async fn a_pull_may_carry_the_group_s_progress() {
     let stage = Stage::with_messages("T", 0, &["x"]).await;
     let consumer = stage.consumer(&["T"]).await;
