@@ -23,7 +23,7 @@ use crate::call::{Floor, Request};
 use crate::client::{CallResult, Client, ReadMode, waiting_request};
 use crate::connection::{Endpoint, RawAnswer};
 use crate::options::DURATION_MAX;
-use crate::outcome::{Answer, Cause};
+use crate::outcome::{Answer, Cause, Consistency, Freshness};
 use crate::session::History;
 use crate::types::{Route, Routes, headers};
 
@@ -191,7 +191,7 @@ struct WatchTask {
     wanted: watch::Receiver<BTreeSet<String>>,
     table_sender: watch::Sender<Arc<RouteTable>>,
     failures: u32,
-    /// What the last warning has said about the routes, while that still holds.
+    /// The problem that was last warned of. `None` means that the routes are current.
     trouble: Option<&'static str>,
 }
 
@@ -220,8 +220,12 @@ impl WatchTask {
     /// Logs when the routes may have become old, and when that is over.
     fn report(&mut self, read: &CallResult<Routes>) {
         let is_old = |age_ms| Duration::from_millis(age_ms) > self.options.max_quorum_age;
+        // A replica that has had no quorum since its start reports no age.
+        let lacks_quorum = |of: &Freshness| {
+            of.consistency != Some(Consistency::Linearizable) && of.quorum_age_ms.is_none_or(is_old)
+        };
         let trouble = match read {
-            Ok(answer) if answer.freshness.quorum_age_ms.is_some_and(is_old) => {
+            Ok(answer) if lacks_quorum(&answer.freshness) => {
                 Some("come from a replica without a quorum")
             }
             Ok(_) => None,
@@ -251,7 +255,9 @@ impl WatchTask {
 
     /// Waits for changes until the periodic full read is due, the topics change or the replica fails.
     async fn long_poll(&mut self, topics: &BTreeSet<String>) {
-        let begun = Instant::now();
+        let WatchOptions { poll, probe, .. } = self.options;
+        // Only a full read shows that a problem is over.
+        let (begun, poll) = (Instant::now(), self.trouble.map_or(poll, |_| poll.min(2 * probe)));
         loop {
             let table = self.table_sender.borrow().clone();
             let generation = self.client.history().borrow().generation;
@@ -269,7 +275,7 @@ impl WatchTask {
                 answered = self.client.shared.attempt_once(&request, Arc::clone(&endpoint)) => answered,
                 Err(cause) = self.probe(&endpoint, begun) => Err(cause),
                 _ = wanted.changed() => return,
-                () = sleep_until(begun + self.options.poll) => return,
+                () = sleep_until(begun + poll) => return,
             };
             match answered.and_then(RawAnswer::parse) {
                 Ok(answer) => self.publish(topics, generation, answer),

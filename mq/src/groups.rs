@@ -78,8 +78,9 @@ impl GroupStatus {
 
 impl Client {
     /// The consumer groups that have members or progress, sorted by name; or only the one that is named. The second
-    /// list has an error for each broker that could not be asked, and one if the name cluster has no quorum or routes
-    /// could not be read: the first may then lack groups or queues.
+    /// list has an error for each broker that could not be asked, and one if routes could not be read: the first may then lack queues.
+    ///
+    /// It needs no quorum. So it misses a new broker if the replica that it asks does not know that broker yet.
     ///
     /// # Errors
     /// The name cannot be a group's, or the name service does not answer.
@@ -88,18 +89,10 @@ impl Client {
         only: Option<&str>,
     ) -> Result<(Vec<GroupStatus>, Vec<Error>), Error> {
         only.map(check_group).transpose()?;
-        let (mut errors, brokers) = (Vec::new(), self.brokers(None));
-        let masters = match self.masters(ReadMode::Linearizable).await {
-            // Without a quorum, the brokers that one replica knows are asked.
-            Err(Error::NameCluster(error)) if error.status() == Some(503) => {
-                errors.push(error.into());
-                self.masters(ReadMode::Local).await?
-            }
-            masters => masters?,
-        };
+        let (masters, brokers) = (self.masters(ReadMode::Local).await?, self.brokers(None));
         let asked = masters.values().flatten().map(|at| groups_at(&brokers, at, only));
         let answers = join_all(asked).await;
-        let mut groups = BTreeMap::<String, GroupStatus>::new();
+        let (mut groups, mut errors) = (BTreeMap::<String, GroupStatus>::new(), Vec::new());
         for (name, _) in masters.iter().filter(|(_, address)| address.is_none()) {
             errors.push(Error::NoRoute(format!("broker {name} has no master")));
         }

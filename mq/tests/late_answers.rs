@@ -14,7 +14,7 @@ use signpost_remoting::send::SendHeader;
 use signpost_remoting::{RemotingCommand, Reply, request, response};
 use signpost_testkit::logs::listen_at;
 use signpost_testkit::name_cluster::{FakeCluster, route};
-use signpost_testkit::requests::{answer_with, serve_at};
+use signpost_testkit::requests::answer_with;
 use signpost_testkit::wait::{PATIENCE, until, until_true};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -98,13 +98,13 @@ async fn a_consumer_starts_while_most_name_servers_are_frozen_or_refuse() {
 #[tokio::test]
 async fn an_outage_of_the_name_servers_is_warned_of() {
     let (log, _listening) = listen_at(tracing::Level::INFO);
-    let no_topic = || Reply::Now(RemotingCommand::response(response::TOPIC_NOT_EXIST));
-    let (names, port) = answer_with(move |_, _| no_topic()).await;
+    let (code, answered) = tokio::sync::watch::channel(response::TOPIC_NOT_EXIST);
+    let (names, _port) = answer_with(move |_, _| Reply::Now(answer(*answered.borrow(), 0))).await;
     let mq = Client::connect(&names, Options::default()).await.unwrap();
     let _consumer = mq.consumer("g").subscribe("t", "*").start().await.unwrap();
-    drop(port);
+    code.send_replace(response::SYSTEM_ERROR);
     until_true("a warning", || log.lines("routes cannot be read").len() == 1).await;
-    let _port = serve_at(&names, Arc::new(move |_: &_, _| no_topic())).await;
+    code.send_replace(response::TOPIC_NOT_EXIST);
     until_true("its end", || log.lines("routes are read again").len() == 1).await;
 }
 

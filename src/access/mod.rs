@@ -116,7 +116,7 @@ pub(crate) async fn run(options: &AccessArgs, format: Format) -> Result<u8, Fail
     Ok(OK)
 }
 
-/// An empty list must not pass for proof that nothing is refused, if a member has not sent its part.
+/// Fails if a replica has not sent its list, because an empty list would then prove nothing.
 fn require_all_members(refusals: &Refusals) -> Result<(), Failure> {
     match refusals.missing_members.is_empty() {
         true => Ok(()),

@@ -87,9 +87,11 @@ pub(crate) enum AccessAction {
     },
     /// Lists what was refused, or would have been in `mode enforced`; a replica forgets it after 24 hours or a restart
     ///
-    /// Exits with 1 if a replica has not sent its list, as `dismiss` does.
+    /// Exits with 1 if a replica has not sent its list.
     Refusals,
     /// Clears the list of `refusals`, and shows what was in it
+    ///
+    /// Exits with 1 if a replica has not sent its list.
     Dismiss,
     /// Sets the signing key with which replicas call brokers, to create and delete topics there
     ///

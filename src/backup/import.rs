@@ -98,10 +98,9 @@ pub(super) async fn run(options: &Import, format: Format) -> Result<(), Failure>
                 imported.topics += 1;
                 for MissingBroker { broker, reason } in missing {
                     // A broker that hangs slows all its topics down, so it is named at once.
-                    if imported.reasons.insert(broker.clone(), reason).is_none() {
-                        output::complain(format!(
-                            "signpost: broker {broker} has not taken {change}; going on"
-                        ));
+                    if imported.reasons.insert(broker.clone(), reason.clone()).is_none() {
+                        let why = format!("{change} is not yet on {broker}: {reason}");
+                        output::complain(format!("signpost: {why}; the import continues"));
                     }
                     *imported.missing_brokers.entry(broker).or_default() += 1;
                 }

@@ -3,6 +3,7 @@
 use clap::Args;
 use itertools::Itertools as _;
 use serde_json::{Value, json};
+use signpost_client::ReadMode;
 use signpost_mq::{Client, GroupMember, GroupStatus, QueueLag};
 use signpost_remoting::message::RETRY_PREFIX;
 
@@ -32,9 +33,15 @@ pub(crate) struct ConsumersArgs {
 /// Lists what the brokers that answer know, and names the others.
 pub(crate) async fn run(options: &ConsumersArgs, format: Format) -> Result<u8, Failure> {
     let connections = options.brokers.connections(options.target.tls())?;
-    let mq =
-        Client::of_cluster(options.target.client()?, connections, options.brokers.signing_key()?);
-    let (groups, errors) = mq.consumer_groups(options.only.as_deref()).await?;
+    let (names, key) = (options.target.client()?, options.brokers.signing_key()?);
+    // After this read, the client accepts no older answer, for example from a replica that is cut off.
+    let unconfirmed = match names.clusters(ReadMode::Linearizable).await {
+        Err(error) if error.status() != Some(503) => return Err(error.into()),
+        confirmed => confirmed.err(),
+    };
+    let mq = Client::of_cluster(names, connections, key);
+    let (groups, mut errors) = mq.consumer_groups(options.only.as_deref()).await?;
+    errors.extend(unconfirmed.map(Into::into));
     for error in &errors {
         output::complain(format!("signpost: the list is incomplete: {error}"));
     }

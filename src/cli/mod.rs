@@ -117,7 +117,8 @@ impl Command {
                 "warn,signpost_client::token=error,signpost_client::watch=error,signpost_mq=error"
             }
             service if service.is_service() => "info",
-            _ => "warn",
+            // A watch also says when the outage that it has warned of is over.
+            _ => "warn,signpost_client::watch=info",
         }
     }
 

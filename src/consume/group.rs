@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use itertools::Itertools as _;
 use signpost_mq::{Client, Consumer, ConsumerBuilder, MessageQueue, QueueStatus, StartFrom};
 use signpost_remoting::body::Subscription;
 use signpost_remoting::message::RETRY_PREFIX;
@@ -18,16 +19,16 @@ use crate::output::{self, Format};
 /// How often a run without `--follow` checks whether it is done.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
-/// Shows messages until it is done or stopped, and then hands its queues over. It takes the queues that it has read out of
-/// `unread`, and all of them if no more messages are wanted.
+/// Shows messages until it is done or stopped, and then hands its queues over. `routed` are the topic's queues at the start.
+/// Returns whether it is done.
 pub(super) async fn run(
     mq: &Client,
     group: &str,
-    unread: &mut Vec<Queue>,
+    routed: &[Queue],
     options: &ConsumeArgs,
     format: Format,
     stop: &CancellationToken,
-) -> Result<(), Failure> {
+) -> Result<bool, Failure> {
     let start = match (options.stored_within, options.from) {
         (Some(age), _) => StartFrom::Time(SystemTime::now().checked_sub(age).unwrap_or(UNIX_EPOCH)),
         (None, StartAt::Earliest) => StartFrom::First,
@@ -35,22 +36,23 @@ pub(super) async fn run(
     };
     let tags = options.tag.as_deref().unwrap_or("*");
     let member = member(mq, group, options.topic.name(), tags);
-    let Some(builder) = stop.run_until_cancelled(member).await else { return Ok(()) };
+    let Some(builder) = stop.run_until_cancelled(member).await else { return Ok(false) };
     let builder = builder?.subscribe(options.topic.name(), tags).start_from(start);
     let builder = if options.ordered { builder.ordered() } else { builder };
-    let Some(started) = stop.run_until_cancelled(builder.start()).await else { return Ok(()) };
+    let Some(started) = stop.run_until_cancelled(builder.start()).await else { return Ok(false) };
     let mut consumer = started?;
     if consumer.queues().iter().all(|held| held.queue.topic != options.topic.name()) {
         output::complain("signpost: other members of the group have all queues of the topic");
     }
-    let shown = stop.run_until_cancelled(show(&mut consumer, unread, options, format)).await;
+    let shown = stop.run_until_cancelled(show(&mut consumer, routed, options, format)).await;
     let closed = consumer.close().await;
-    shown.transpose()?;
+    let is_done = shown.transpose()?.is_some();
     closed.map_err(|error| {
         Failure::failed(format!(
             "the progress was not stored, so messages will come again: {error}"
         ))
-    })
+    })?;
+    Ok(is_done)
 }
 
 /// A member that reads one topic, and does the group's other topics and tags no harm.
@@ -109,12 +111,13 @@ async fn member(
 
 async fn show(
     consumer: &mut Consumer,
-    unread: &mut Vec<Queue>,
+    routed: &[Queue],
     options: &ConsumeArgs,
     format: Format,
 ) -> Result<(), Failure> {
     let (mut left, mut looks) = (options.count.unwrap_or(u64::MAX), interval(LOOK_EVERY));
     let (mut ends, mut last_sound) = (BTreeMap::new(), Instant::now());
+    let mut are_read = BTreeMap::from_iter(routed.iter().map(|queue| (queue.identity(), false)));
     while left > 0 {
         tokio::select! {
             delivery = consumer.recv() => {
@@ -123,19 +126,23 @@ async fn show(
                 let printed = output::streamed(format, &shown, || shown.for_people());
                 if !matches!(printed, Ok(true)) {
                     delivery.release();
-                    printed?;
-                    break;
+                    return Ok(printed.map(drop)?);
                 }
                 delivery.ack();
                 left -= 1;
             }
             _ = looks.tick(), if !options.follow => {
-                let (read, open): (Vec<_>, Vec<_>) =
-                    consumer.queues().into_iter().partition(|held| is_read(held, &mut ends));
-                let read = BTreeSet::from_iter(read.iter().map(|held| &held.queue));
-                unread.retain(|queue| !read.contains(&queue.identity()));
+                let mut open = consumer.queues();
+                let held = BTreeSet::from_iter(open.iter().map(|held| &held.queue));
+                // Queues in the route that this member does not hold belong to other members.
+                are_read.retain(|queue, _| held.contains(queue) || !consumer.is_routed(queue));
+                open.retain(|held| {
+                    let was_read = are_read.entry(held.queue.clone()).or_default();
+                    *was_read |= is_read(held, &mut ends);
+                    !*was_read
+                });
                 match open.iter().find_map(|held| Some((&held.queue, held.problem.as_ref()?))) {
-                    None if open.is_empty() => return Ok(()),
+                    None if open.is_empty() => return require_read(&are_read),
                     None => last_sound = Instant::now(),
                     Some(_) if last_sound.elapsed() < options.target.timeout => {}
                     Some((queue, why)) => return Err(Failure::failed(format!("{queue}: {why}"))),
@@ -143,8 +150,18 @@ async fn show(
             }
         }
     }
-    unread.clear();
     Ok(())
+}
+
+/// Fails if queues have left the route before this member had read them to their ends.
+fn require_read(are_read: &BTreeMap<MessageQueue, bool>) -> Result<(), Failure> {
+    let unread = are_read.iter().filter(|(_, is_read)| !**is_read);
+    match unread.map(|(queue, _)| &queue.broker_name).unique().join(", ") {
+        brokers if brokers.is_empty() => Ok(()),
+        brokers => Err(Failure::failed(format!(
+            "queues of {brokers} have left the route before they were read to their ends"
+        ))),
+    }
 }
 
 /// Whether a queue has been read up to the end that it had when it was first seen.

@@ -10,17 +10,14 @@ mod group;
 mod queue;
 mod shown;
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use futures_util::FutureExt as _;
-use itertools::Itertools as _;
 use signpost_client::types::Route;
 use signpost_client::{Client as Names, ReadMode, WatchOptions};
 use signpost_options::parse_duration;
 use signpost_remoting::Client;
-use signpost_remoting::message::QUEUES_MAX;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -52,8 +49,8 @@ const QUORUM_PATIENCE: Duration = Duration::from_secs(1);
 /// progress, and moves that progress past each message that it has printed. The progress also moves
 /// past messages that do not match --tag, so give the same topic and tags as the group's other members.
 ///
-/// Exit codes: 0 shown, 1 there is no such topic, a broker could not be read, or the command was stopped
-/// before its end (not with --follow), 64 wrong options.
+/// Exit codes: 0 shown, 1 there is no such topic, a broker could not be read, or (without --follow) a
+/// signal stopped the command before its end, 64 wrong options.
 #[derive(Debug, Args)]
 pub(crate) struct ConsumeArgs {
     #[command(flatten)]
@@ -110,25 +107,22 @@ pub(crate) async fn run(options: &ConsumeArgs, format: Format) -> Result<u8, Fai
     let connections = options.brokers.connections(options.target.tls())?;
     let key = options.brokers.signing_key()?;
     let queues = stop.run_until_cancelled(queues(&client, options)).await.transpose()?;
-    match (queues, &options.consumer_group) {
-        (None, _) => {}
+    let is_done = match (queues, &options.consumer_group) {
+        (None, _) => false,
         (Some(queues), None) => {
             let brokers = Client::new(connections).signing_with(key);
             let shown = show(&client, brokers, queues, options, format);
-            stop.run_until_cancelled(shown).await.transpose()?;
+            stop.run_until_cancelled(shown).await.transpose()?.is_some()
         }
-        (Some(mut unread), Some(group)) => {
-            let mq = signpost_mq::Client::of_cluster(client.clone(), connections, key);
-            group::run(&mq, group, &mut unread, options, format, &stop).await?;
-            stop.run_until_cancelled(require_routed(&client, &unread, options))
-                .await
-                .transpose()?;
+        (Some(queues), Some(group)) => {
+            let mq = signpost_mq::Client::of_cluster(client, connections, key);
+            group::run(&mq, group, &queues, options, format, &stop).await?
         }
+    };
+    match is_done || options.follow {
+        true => Ok(OK),
+        false => Err(Failure::failed(format!("stopped before the end of topic {topic}"))),
     }
-    if stop.is_cancelled() && !options.follow {
-        return Err(Failure::failed(format!("stopped before the end of topic {topic}")));
-    }
-    Ok(OK)
 }
 
 /// The topic's readable queues. There is at least one.
@@ -172,26 +166,6 @@ async fn show(
         }
     }
     Ok(())
-}
-
-/// Fails if a queue that this member has not read has left the route. Those that are still there belong to other members.
-async fn require_routed(
-    names: &Names,
-    unread: &[Queue],
-    options: &ConsumeArgs,
-) -> Result<(), Failure> {
-    if unread.is_empty() {
-        return Ok(());
-    }
-    let route = route(names, options).await?.unwrap_or_default();
-    let routed = BTreeSet::from_iter(route.readable_queues(QUEUES_MAX));
-    let gone = unread.iter().filter(|queue| !routed.contains(&(&queue.broker, queue.id)));
-    match gone.map(|queue| &queue.broker).unique().join(", ") {
-        brokers if brokers.is_empty() => Ok(()),
-        brokers => Err(Failure::failed(format!(
-            "queues of {brokers} have left the route before they were read to their ends"
-        ))),
-    }
 }
 
 /// The topic's route. Without `--consistency`, one replica's answer is enough while there is no quorum, and a warning

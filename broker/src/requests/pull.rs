@@ -136,7 +136,8 @@ impl Service {
         Ok(())
     }
 
-    /// The [`Subscription::wanted_hashes`] of the group's heartbeats, which must have at least this version.
+    /// The [`Subscription::wanted_hashes`] of the subscription in the group's heartbeats. It fails if that subscription is
+    /// older than `version`.
     fn tag_hashes_of(
         &self,
         group: &SubscriptionGroup,

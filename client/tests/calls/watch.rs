@@ -235,9 +235,12 @@ async fn each_outage_denial_and_loss_of_the_quorum_is_warned_of_once() {
         fake.set_mode(0, mode);
         sleep(Duration::from_secs(600)).await;
     }
-    fake.state().replicas[0].quorum_age_ms = 6_000;
     fake.set_mode(0, Mode::Up);
-    sleep(Duration::from_secs(600)).await;
+    for (age_ms, is_restarted) in [(6_000, false), (0, false), (0, true)] {
+        fake.state().replicas[0].quorum_age_ms = age_ms;
+        fake.state().replicas[0].never_had_quorum = is_restarted;
+        sleep(Duration::from_secs(15)).await;
+    }
     let parts = ["are denied", "cannot be read", "are read again", "come from a replica without"];
-    assert_eq!(parts.map(|part| log.lines(&format!("routes {part}")).len()), [1, 2, 2, 1]);
+    assert_eq!(parts.map(|part| log.lines(&format!("routes {part}")).len()), [1, 2, 3, 2]);
 }

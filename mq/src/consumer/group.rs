@@ -8,7 +8,8 @@ use std::time::{Duration, Instant};
 
 use futures_util::{FutureExt as _, Stream, stream};
 use parking_lot::Mutex;
-use signpost_remoting::message::RETRY_PREFIX;
+use signpost_producer::MessageQueue;
+use signpost_remoting::message::{QUEUES_MAX, RETRY_PREFIX};
 use tokio::sync::{Notify, oneshot};
 use tokio::task::{JoinHandle, JoinSet, yield_now};
 use tokio_util::sync::DropGuard;
@@ -120,6 +121,15 @@ impl Consumer {
     #[must_use]
     pub fn queues(&self) -> Vec<QueueStatus> {
         self.shared.status()
+    }
+
+    /// Whether a queue is readable in the routes that this member knows, whichever member holds it.
+    #[must_use]
+    pub fn is_routed(&self, queue: &MessageQueue) -> bool {
+        let table = self.shared.routes.routes();
+        let route = table.routes.get(&queue.topic).and_then(Option::as_deref);
+        let wanted = (&*queue.broker_name, queue.queue_id);
+        route.is_some_and(|route| route.readable_queues(QUEUES_MAX).any(|one| one == wanted))
     }
 
     /// Waits for the deliveries that have no outcome yet, at most for the

@@ -21,7 +21,7 @@ const HOLD: Duration = Duration::from_secs(15);
 /// How long a lock is trusted after it was asked for. Brokers keep it for 60 s.
 const LOCK_TRUSTED: Duration = Duration::from_secs(30);
 const LOCK_RENEWAL: Duration = Duration::from_secs(10);
-/// A warning is logged when a lock was refused this often in a row. That takes about 4 s, and most handovers are faster.
+/// A warning is logged when a lock was refused this often in a row. That takes about 3 s, and most handovers are faster.
 const LOCK_REFUSALS_WARNED: u64 = 10;
 /// Progress is stored this often even if it has not changed. A former holder of the queue may have overwritten it, and a
 /// stock broker that is killed forgets its last seconds.

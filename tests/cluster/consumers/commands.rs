@@ -126,8 +126,11 @@ async fn another_topic_takes_neither_the_queues_nor_the_retries_of_a_group() {
     assert!(!ended.ok().contains("failing"));
     program::gets(&mut program::member(&mq, "billing", "orders").await, &["failing"]).await;
 
-    let _member = mq.consumer("tags").subscribe("other", "a || b").start().await.expect("started");
-    cluster.signpost("consume other --group tags --tag b||a --count 0 --timeout 30s").await.ok();
+    // This id sorts first, so this member keeps the only queue.
+    let first = mq.consumer("tags").client_id("0").subscribe("other", "a || b");
+    let _member = first.start().await.expect("started");
+    let second = cluster.signpost("consume other --group tags --tag b||a --timeout 30s").await;
+    second.exits(0, &["other members of the group have all queues"]);
 
     let beat = r#"{"clientID":"c","consumerDataSet":[{"groupName":"sql","subscriptionDataSet":
         [{"topic":"other","expressionType":"SQL92","subString":"a"}]}]}"#;
