@@ -108,6 +108,13 @@ impl Service {
         }
     }
 
+    /// Checks that a group may have progress and a lock in this queue. It may also in a removed queue that has had messages,
+    /// because a consumer may still work on those.
+    pub(crate) fn check_consumable(&self, topic: &str, queue_id: u32) -> Result<(), Refused> {
+        let is_used = self.reader.stored_bounds(topic, queue_id.cast_signed()).max_offset > 0;
+        self.readable(topic, (!is_used).then_some(queue_id)).map(drop)
+    }
+
     /// Changes a topic's offsets, unless it was deleted meanwhile: a later topic of that name would inherit them.
     pub(crate) fn change_offsets(
         &self,

@@ -101,9 +101,9 @@ impl Service {
         names::check_group(&batch.consumer_group)?;
         check_client_id(&batch.client_id)?;
         batch.mq_set.retain(|queue| {
-            let queues = self.topics.get(&queue.topic).map_or(0, |topic| topic.read_queue_nums);
             queue.broker_name == self.config.name
-                && u32::try_from(queue.queue_id).is_ok_and(|id| id < queues)
+                && u32::try_from(queue.queue_id)
+                    .is_ok_and(|id| self.check_consumable(&queue.topic, id).is_ok())
         });
         let locked = self.locks.lock().acquire(batch, self.clock.now_ms());
         Ok(done().with_body(LockedQueues { locked }.to_json()))

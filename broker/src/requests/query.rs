@@ -57,7 +57,7 @@ impl Service {
         request: RemotingCommand,
     ) -> Answer {
         let header = UpdateConsumerOffsetHeader::from_ext(&request.ext)?;
-        self.readable(&header.topic, Some(header.queue_id))?;
+        self.check_consumable(&header.topic, header.queue_id)?;
         if header.commit_offset < 0 {
             return Err(Refused::system("commitOffset must not be negative"));
         }

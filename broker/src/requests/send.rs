@@ -106,7 +106,8 @@ impl Service {
             for message in &mut send.messages {
                 self.divert_retry(send.header.max_reconsume_times, message).await?;
                 if message.topic != send.header.topic {
-                    topic = self.readable(&message.topic, None)?;
+                    // As in RocketMQ, a read-only topic takes dead letters too. Otherwise their consumer would be stuck.
+                    topic = Topic { perm: perm::WRITE, ..self.readable(&message.topic, None)? };
                 }
             }
         }

@@ -8,7 +8,7 @@ use signpost_remoting::RemotingCommand;
 use signpost_remoting::body::consumers::ConsumerIds;
 use signpost_testkit::requests::command;
 
-use crate::support::{Peer, Stage, Tables, assert_code, soon, text};
+use crate::support::{Peer, Stage, Tables, assert_code, soon, text, topic_fields};
 
 async fn ids(consumer: &Peer) -> Vec<String> {
     let answer = consumer.show(38, &[("consumerGroup", &consumer.group)]).await;
@@ -123,6 +123,20 @@ async fn ordered_consumers_share_queues_by_locks() {
     assert_eq!(locked(&two.lock(41, "T", &[1, 2, 99]).await), 1, "one is taken, one is none");
     assert_eq!(one.lock(42, "T", &[1]).await.code, 0);
     assert_eq!(locked(&two.lock(41, "T", &[1]).await), 1);
+}
+
+#[tokio::test]
+async fn a_consumer_finishes_its_messages_of_a_queue_that_was_just_removed() {
+    let stage = Stage::with_messages("T", 1, &["x"]).await;
+    let consumer = stage.client("c");
+    assert_code(&consumer.call(17, &topic_fields("T", "1", "6")).await, 0);
+    // Queue 2 has never had a message.
+    assert_eq!(
+        [consumer.commit("T", "1", "1").await, consumer.commit("T", "2", "0").await],
+        [0, 1]
+    );
+    assert_eq!(consumer.progress("T", "1").await, "1");
+    assert_eq!(text(&consumer.lock(41, "T", &[1, 2]).await).matches("queueId").count(), 1);
 }
 
 #[tokio::test]

@@ -5,7 +5,7 @@ use std::path::Path;
 use signpost_remoting::message::{StoredMessage, properties};
 use signpost_testkit::requests::send;
 
-use crate::support::{Peer, Stage, assert_code, header_with, soon, text};
+use crate::support::{Peer, Stage, assert_code, header_with, soon, text, topic_fields};
 
 /// Short delays: those of the levels 1 and 2, then those of the first two retries.
 const SHORT: &str = "--delay-levels=100ms,400ms,20ms,20ms";
@@ -194,6 +194,8 @@ async fn a_client_may_send_the_retry_itself() {
     // Ordered consumers send only what they have given up. Those of 4.9 do so when the count equals the maximum.
     producer.store("T", 0, &["creates the topic"]).await;
     assert!(text(&consumer.lock(41, "T", &[0]).await).contains("queueId"));
+    // If the broker refused it, such a consumer could not go on.
+    assert_code(&producer.call(17, &topic_fields("%DLQ%g", "1", "4")).await, 0);
     assert_eq!(retry(2, "poison").await.code, 0);
     assert_eq!(consumer.first("%DLQ%g", 0, 1).await.body, "poison");
 }
