@@ -9,10 +9,11 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use itertools::Itertools as _;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use signpost_mq::{Client, Error, Message, Received};
-use signpost_testkit::wait::{PATIENCE, until, until_within};
+use signpost_testkit::wait::until_within;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
@@ -33,8 +34,15 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// After this long the broker forgets a silent member and its locks, instead of 120 s and 60 s. It must not be shorter,
 /// because consumers trust a lock for this long.
 const FORGOTTEN_MS: u32 = 30_000;
+/// How long a queue may go unread. The broker must first forget a frozen member. When a stock member resumes, it may also
+/// leave a connection open that it no longer uses, even seconds later. The broker then lists it twice, and nobody reads the
+/// second share until that connection is forgotten too.
+const READ_WITHIN: Duration = Duration::from_millis(5 * FORGOTTEN_MS as u64);
 /// The default interval between two rebalances of a stock consumer.
 const ONE_REBALANCE: Duration = Duration::from_secs(20);
+
+/// Names of members, one for each time that a message was processed.
+type Names = Vec<String>;
 
 struct Stage<'a> {
     cluster: &'a Cluster,
@@ -94,11 +102,11 @@ impl Stage<'_> {
     }
 
     /// Waits until the next `count` messages of each queue are processed. Returns by whom, for each queue.
-    async fn next(&self, journal: &mut Journal, count: u64) -> Vec<Vec<String>> {
+    async fn next(&self, journal: &mut Journal, count: u64) -> Vec<Names> {
         let from = *self.ends.lock();
         let what = format!("{} reads on from {from:?}", journal.group);
         let offsets = |queue: usize| from[queue]..from[queue] + count;
-        until_within(PATIENCE * 5, &what, || ready(journal.readers(offsets))).await
+        until_within(READ_WITHIN, &what, || ready(journal.readers(offsets))).await
     }
 
     /// Waits until each queue has one reader, and these members and those in this process have equal shares.
@@ -106,13 +114,13 @@ impl Stage<'_> {
         let (members, begun) = ([&IN_PROCESS[..], others].concat(), Instant::now());
         loop {
             let readers = self.next(journal, 10).await;
-            let is_sole = |names: &Vec<String>| *names == [names[0].as_str(); 10];
+            let is_sole = |names: &Names| *names == [names[0].as_str(); 10];
             let share = |member: &str| readers.iter().filter(|names| names[0] == member).count();
             let is_fair = members.iter().all(|member| share(member) == QUEUES / members.len());
             if is_fair && readers.iter().all(is_sole) {
                 return;
             }
-            assert!(begun.elapsed() < PATIENCE * 5, "{}: {members:?}: {readers:?}", journal.group);
+            assert!(begun.elapsed() < READ_WITHIN, "{}: {members:?}: {readers:?}", journal.group);
         }
     }
 
@@ -180,7 +188,7 @@ async fn a_stock_broker_5_on_the_name_cluster_serves_the_program_and_mixed_group
     let ends = *stage.ends.lock();
     for journal in &mut journals {
         let what = format!("{} has processed every message", journal.group);
-        until(&what, || ready(journal.readers(|queue| 0..ends[queue]))).await;
+        until_within(READ_WITHIN, &what, || ready(journal.readers(|queue| 0..ends[queue]))).await;
     }
 }
 
@@ -205,7 +213,7 @@ struct Journal {
     /// The beginning of a line that was being written.
     unread: Vec<u8>,
     /// By queue and offset, the members that have processed the message.
-    members: BTreeMap<(usize, u64), Vec<String>>,
+    members: BTreeMap<(usize, u64), Names>,
 }
 
 impl Journal {
@@ -230,14 +238,18 @@ impl Journal {
         }
     }
 
-    /// Reads the new lines, and returns who has processed these messages of each queue, once for each time. The error is
-    /// a queue in which one of them is missing.
-    fn readers(&mut self, wanted: impl Fn(usize) -> Range<u64>) -> Result<Vec<Vec<String>>, usize> {
+    /// Reads the new lines, and returns who has processed these messages of each queue, once for each time.
+    fn readers(&mut self, wanted: impl Fn(usize) -> Range<u64>) -> Result<Vec<Names>, String> {
         self.read();
-        let of = |queue: usize| {
-            let each = wanted(queue).map(|offset| self.members.get(&(queue, offset)).cloned());
-            each.collect::<Option<Vec<_>>>().map(|names| names.concat()).ok_or(queue)
-        };
+        let of = |queue| wanted(queue).map(|at| self.names(queue, at)).flatten_ok().collect();
         (0..QUEUES).map(of).collect()
+    }
+
+    /// Who has processed a message. The error tells a skipped message from a queue that is not read.
+    fn names(&self, queue: usize, offset: u64) -> Result<Names, String> {
+        self.members.get(&(queue, offset)).cloned().ok_or_else(|| {
+            let last = self.members.range((queue, 0)..(queue + 1, 0)).next_back();
+            format!("queue {queue} lacks offset {offset}, and its highest one is {last:?}")
+        })
     }
 }
