@@ -68,9 +68,9 @@ pub(crate) fn line(line: impl fmt::Display) {
     let _ = text(&format!("{line}\n"));
 }
 
-/// A line to stderr.
+/// Prints a line to stderr. It takes one write, so that processes that share a file do not mix their lines.
 pub(crate) fn complain(line: impl fmt::Display) {
-    let _ = writeln!(io::stderr().lock(), "{}", plain_lines(&line.to_string()));
+    let _ = io::stderr().write_all(plain_lines(&format!("{line}\n")).as_bytes());
 }
 
 fn plain_lines(text: &str) -> String {

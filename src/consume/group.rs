@@ -44,9 +44,9 @@ pub(super) async fn run(
     if consumer.queues().iter().all(|held| held.queue.topic != options.topic.name()) {
         output::complain("signpost: other members of the group have all queues of the topic");
     }
-    let shown = stop.run_until_cancelled(show(&mut consumer, routed, options, format)).await;
+    let shown = show(&mut consumer, routed, options, format, stop).await;
     let closed = consumer.close().await;
-    let is_done = shown.transpose()?.is_some();
+    let is_done = shown?;
     closed.map_err(|error| {
         Failure::failed(format!(
             "the progress was not stored, so messages will come again: {error}"
@@ -114,19 +114,21 @@ async fn show(
     routed: &[Queue],
     options: &ConsumeArgs,
     format: Format,
-) -> Result<(), Failure> {
+    stop: &CancellationToken,
+) -> Result<bool, Failure> {
     let (mut left, mut looks) = (options.count.unwrap_or(u64::MAX), interval(LOOK_EVERY));
     let (mut ends, mut last_sound) = (BTreeMap::new(), Instant::now());
     let mut are_read = BTreeMap::from_iter(routed.iter().map(|queue| (queue.identity(), false)));
     while left > 0 {
         tokio::select! {
-            delivery = consumer.recv() => {
+            delivery = stop.run_until_cancelled(consumer.recv()) => {
+                let Some(delivery) = delivery else { return Ok(false) };
                 // If stdout is closed, the group's progress must not move past messages that nobody has seen.
                 let shown = ShownMessage::of(delivery.record(), &delivery.queue().broker_name);
                 let printed = output::streamed(format, &shown, || shown.for_people());
                 if !matches!(printed, Ok(true)) {
                     delivery.release();
-                    return Ok(printed.map(drop)?);
+                    return Ok(printed.map(|_| true)?);
                 }
                 delivery.ack();
                 left -= 1;
@@ -142,7 +144,7 @@ async fn show(
                     !*was_read
                 });
                 match open.iter().find_map(|held| Some((&held.queue, held.problem.as_ref()?))) {
-                    None if open.is_empty() => return require_read(&are_read),
+                    None if open.is_empty() => return require_read(&are_read).map(|()| true),
                     None => last_sound = Instant::now(),
                     Some(_) if last_sound.elapsed() < options.target.timeout => {}
                     Some((queue, why)) => return Err(Failure::failed(format!("{queue}: {why}"))),
@@ -150,7 +152,7 @@ async fn show(
             }
         }
     }
-    Ok(())
+    Ok(true)
 }
 
 /// Fails if queues have left the route before this member had read them to their ends.

@@ -21,6 +21,7 @@ use signpost_remoting::Client;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 use self::queue::{Queue, QueueReader, readable};
 use crate::cli::broker_access::BrokerAccess;
@@ -111,8 +112,7 @@ pub(crate) async fn run(options: &ConsumeArgs, format: Format) -> Result<u8, Fai
         (None, _) => false,
         (Some(queues), None) => {
             let brokers = Client::new(connections).signing_with(key);
-            let shown = show(&client, brokers, queues, options, format);
-            stop.run_until_cancelled(shown).await.transpose()?.is_some()
+            show(&client, brokers, queues, options, format, &stop).await?
         }
         (Some(queues), Some(group)) => {
             let mq = signpost_mq::Client::of_cluster(client, connections, key);
@@ -140,14 +140,15 @@ async fn queues(names: &Names, options: &ConsumeArgs) -> Result<Vec<Queue>, Fail
     Ok(queues)
 }
 
-/// Shows the messages of these queues, without a group.
+/// Shows the messages of these queues, without a group, until it is done or stopped. Returns whether it is done.
 async fn show(
     names: &Names,
     brokers: Client,
     queues: Vec<Queue>,
     options: &ConsumeArgs,
     format: Format,
-) -> Result<(), Failure> {
+    stop: &CancellationToken,
+) -> Result<bool, Failure> {
     let (topic, (messages, mut arriving)) = (options.topic.name(), mpsc::channel(READ_AHEAD));
     let reader = QueueReader { brokers, from: options.from, tags: options.tag.clone(), messages };
     let reading = if options.follow {
@@ -157,15 +158,17 @@ async fn show(
         JoinSet::from_iter([reader.read(queues)])
     };
     for _ in 0..options.count.unwrap_or(u64::MAX) {
-        let Some(message) = arriving.recv().await else {
+        let Some(next) = stop.run_until_cancelled(arriving.recv()).await else { return Ok(false) };
+        let Some(message) = next else {
             // All queues have ended, and some may have failed.
-            return reading.join_all().await.into_iter().collect();
+            reading.join_all().await.into_iter().collect::<Result<(), _>>()?;
+            break;
         };
         if !output::streamed(format, &message, || message.for_people())? {
             break;
         }
     }
-    Ok(())
+    Ok(true)
 }
 
 /// The topic's route. Without `--consistency`, one replica's answer is enough while there is no quorum, and a warning

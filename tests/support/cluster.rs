@@ -246,10 +246,15 @@ impl Cluster {
 
     /// Starts a command whose output nobody reads. Its input is a pipe.
     pub(crate) fn spawn_unread(&self, line: &str) -> tokio::process::Child {
-        let (_, unread) = std::io::pipe().expect("a pipe");
+        self.spawn_into(line, std::io::pipe().expect("a pipe").1.into(), Stdio::inherit())
+    }
+
+    /// Starts a command with these outputs. Its input is a pipe.
+    pub(crate) fn spawn_into(&self, line: &str, out: Stdio, err: Stdio) -> tokio::process::Child {
         let mut command = tokio::process::Command::new(env!("CARGO_BIN_EXE_signpost"));
         command.args(line.split_whitespace()).arg("--namesrv").arg(self.namesrv()).env_clear();
-        command.stdin(Stdio::piped()).stdout(unread).kill_on_drop(true).spawn().expect("it starts")
+        command.stdin(Stdio::piped()).stdout(out).stderr(err);
+        command.kill_on_drop(true).spawn().expect("it starts")
     }
 
     /// Runs `signpost produce` with timeouts so long that it sends no message a second time.
