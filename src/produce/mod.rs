@@ -25,8 +25,9 @@ use signpost_producer::{
     SendError,
 };
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 
 use self::in_order::{TOGETHER_MAX, together};
 use self::source::MessageSource;
@@ -37,7 +38,12 @@ use crate::failure::{FAILED, Failure};
 use crate::output::{self, Format};
 use crate::stop;
 
+/// How often new failures are reported while the command runs. A shorter run has only its final report.
+const TELL_FAILURES_EVERY: Duration = Duration::from_secs(5);
+
 /// Sends messages to a topic; the first message creates the topic on brokers that allow this
+///
+/// Reports the outcomes at its end. While sends fail, it also says so on stderr every 5 s.
 ///
 /// Exit codes: 0 all messages were sent, 1 some definitely failed or the command was stopped before the
 /// end of --count or of its input file, 2 for some it is unknown whether the broker has them, 64 wrong options.
@@ -232,10 +238,12 @@ pub(crate) async fn run(options: ProduceArgs, format: Format) -> Result<u8, Fail
         Some(_) => JoinSet::from_iter([work_in_order(Arc::clone(&job), config)]),
         None => (0..job.options.concurrency).map(|_| work(Arc::clone(&job))).collect(),
     };
+    let telling = AbortOnDropHandle::new(tokio::spawn(tell_failures(Arc::clone(&job))));
     let mut input = Ok(());
     while let Some(ended) = workers.join_next().await {
         input = input.and(ended.map_err(Failure::failed)?);
     }
+    drop(telling);
     job.producer.close().await;
     let elapsed = job.begun.elapsed();
     job.progress.finish_and_clear();
@@ -310,6 +318,15 @@ impl Job {
             self.tally.lock().count(&outcome, begun.elapsed());
         }
         Ok(())
+    }
+}
+
+/// Runs until its task is aborted. A pipe may have no end, so failures must not wait for the final report.
+async fn tell_failures(job: Arc<Job>) {
+    loop {
+        sleep(TELL_FAILURES_EVERY).await;
+        let Some(line) = job.tally.lock().new_failures() else { continue };
+        job.progress.suspend(|| output::complain(format!("signpost: {line}")));
     }
 }
 

@@ -38,6 +38,9 @@ pub(super) struct Tally {
     latency_ms: LatencyMs,
     /// How often each error message came.
     errors: BTreeMap<String, u64>,
+    /// The latest error message, until [`Self::new_failures`] has told it.
+    #[serde(skip)]
+    untold_error: Option<String>,
     /// The latencies of acknowledged sends, in microseconds and to within 1 %. `None` means that there are none.
     #[serde(skip)]
     latencies: Option<Histogram<u64>>,
@@ -88,8 +91,15 @@ impl Tally {
         *count += messages;
         let words = error.to_string();
         if errors.len() < ERRORS_MAX || errors.contains_key(&words) {
-            *errors.entry(words).or_default() += messages;
+            *errors.entry(words.clone()).or_default() += messages;
         }
+        self.untold_error = Some(words);
+    }
+
+    /// A line about the failures so far, if a send has had no success since the last call.
+    pub(super) fn new_failures(&mut self) -> Option<String> {
+        let (error, Self { failed, unknown, .. }) = (self.untold_error.take()?, self);
+        Some(format!("so far {failed} failed, {unknown} of unknown outcome; the latest: {error}"))
     }
 
     /// Adds what is known only at the end. `asked`: how many were to be sent, if that is known.
@@ -201,6 +211,16 @@ mod tests {
         signpost_testkit::assert_contains(&shown, &parts);
         let json = serde_json::to_value(&report).expect("JSON");
         assert_eq!((&json["notTried"], &json["sent"]), (&4.into(), &2.into()));
+    }
+
+    #[test]
+    fn only_new_failures_are_told() {
+        let mut tally = report(3, &[failed(), unknown(), sent(1)]);
+        let told = tally.new_failures().expect("two have failed");
+        let latest = unknown().expect_err("unknown");
+        assert_eq!(told, format!("so far 1 failed, 1 of unknown outcome; the latest: {latest}"));
+        tally.count(&sent(1), Duration::ZERO);
+        assert_eq!(tally.new_failures(), None);
     }
 
     #[test]

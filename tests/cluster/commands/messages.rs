@@ -1,14 +1,18 @@
 //! `produce` and `consume` while things change around them.
 
 use std::fs;
+use std::io::BufRead as _;
+use std::process::Stdio;
 use std::sync::atomic::{AtomicU8, Ordering};
 
 use rustix::process::{Pid, Signal, kill_process};
 use signpost_client::types::Registration;
 use signpost_remoting::{RemotingCommand, Reply, request, response};
 use signpost_testkit::requests::answer_with;
-use signpost_testkit::wait::{until_seen, until_true};
-use tokio::io::AsyncWriteExt as _;
+use signpost_testkit::wait::{PATIENCE, until_seen, until_true};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::process::Child;
+use tokio::time::timeout;
 
 use super::bodies;
 use crate::support::brokers::{identity, registration};
@@ -146,8 +150,42 @@ async fn commands_in_a_pipeline_end_when_they_are_interrupted_or_nobody_reads_th
     input.write_all(b"two\n").await.expect("written");
     let shown = async || cluster.signpost("consume orders").await.result();
     until_seen("the line is sent", shown, |shown| shown.contains("two")).await;
-    let pid = producer.id().and_then(|id| Pid::from_raw(id.cast_signed()));
-    kill_process(pid.expect("it runs"), Signal::INT).expect("signalled");
+    interrupt(&producer);
     let has_ended = || producer.try_wait().expect("a child").is_some();
     until_true("it ends although its input is open", has_ended).await;
+}
+
+/// No pipe has room for such a message, so the signal comes while the first one is being written.
+#[tokio::test]
+async fn an_interrupted_consume_finishes_the_message_that_it_is_writing_and_no_other() {
+    let (cluster, _broker) = Cluster::with_broker(Settings::single()).await;
+    cluster.produce_once("orders --count 4 --size 2MiB").await;
+    let in_group = "consume orders -o json --group g --timeout 30s";
+    for line in ["consume orders -o json", in_group] {
+        let said = cluster.path("stderr");
+        let stderr = fs::File::create(&said).expect("a file");
+        let mut consumer = cluster.spawn_into(line, Stdio::piped(), stderr.into());
+        let first_byte = consumer.stdout.as_mut().expect("piped").read_u8();
+        timeout(PATIENCE, first_byte).await.expect("in time").expect("it writes");
+        interrupt(&consumer);
+        let is_said = |text: &String| text.contains("still stopping");
+        until_seen("it says that it is slow", || tokio::fs::read_to_string(&said), is_said).await;
+        let ended = timeout(PATIENCE, consumer.wait_with_output()).await.expect("in time");
+        let ended = ended.expect("it ends");
+        assert_eq!((ended.status.code(), ended.stdout.lines().count()), (Some(1), 1), "{line}");
+    }
+    assert_eq!(cluster.signpost(in_group).await.ok().lines().count(), 3);
+}
+
+#[tokio::test]
+async fn a_long_produce_tells_of_failed_sends_while_it_runs() {
+    let cluster = Cluster::start(Settings::single()).await;
+    let mut producer = cluster.spawn("produce", "produce orders --count 100000 --rate 10");
+    producer.says("failed, 0 of unknown outcome; the latest: not sent").await;
+    assert_eq!(producer.try_stop().await.code(), Some(1));
+}
+
+fn interrupt(command: &Child) {
+    let pid = command.id().and_then(|id| Pid::from_raw(id.cast_signed()));
+    kill_process(pid.expect("it runs"), Signal::INT).expect("signalled");
 }
