@@ -61,7 +61,9 @@ async fn every_replica_tells_the_same_history_after_snapshots_and_restarts() {
     cluster.converged().await;
     cluster.admin(1).snapshot().await.expect("saved");
     cluster.kill_all();
+    following.says("trying again").await;
     cluster.start_all().await;
+    following.says("the name cluster answers again").await;
     cluster.signpost("topic create payments").await.ok();
     following.says("topic payments put").await;
     let mut told = Vec::new();

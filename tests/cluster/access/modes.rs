@@ -67,8 +67,10 @@ async fn modes_change_under_load_and_only_strangers_notice() {
     let enforce = || set_mode(&ops, AccessMode::Enforced, true);
     let enforced = until("the rules are enforced", enforce).await;
     strangers.until_more(CALLS).await;
-    let shown = cluster.as_admin(cluster.up()[0], "access refusals").await;
-    shown.exits(1, &[&format!("replica {leader} did not send its list")]);
+    for line in ["access refusals", "access dismiss"] {
+        let shown = cluster.as_admin(cluster.up()[0], line).await;
+        shown.exits(1, &[&format!("replica {leader} did not send its list")]);
+    }
     // This replica was down when the mode changed.
     cluster.start_replica(leader).await;
     let late = cluster.client_at(leader, Options::default());

@@ -28,7 +28,7 @@ async fn an_edited_export_is_imported_into_another_cluster_with_one_replica_down
 
     let mut cluster = Cluster::start(busy(Settings::default())).await;
     cluster.kill(3);
-    let _broker = cluster.registered_broker("broker-b").await;
+    let mut broker = cluster.registered_broker("broker-b").await;
     let import = async |document: &Value| {
         let file = cluster.path("edited.json");
         fs::write(&file, document.to_string()).expect("written");
@@ -43,4 +43,8 @@ async fn an_edited_export_is_imported_into_another_cluster_with_one_replica_down
     import(&wrong).await.exits(1, &["topic \"a blank\"", "1 of 3"]);
     import(&document).await.ok();
     assert_eq!(export(&cluster).await, document);
+
+    broker.pause().await;
+    document["topics"] = json!({ "later": { "broker-b": queues } });
+    import(&document).await.exits(0, &["topic \"later\" is not yet on broker-b"]);
 }
