@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use signpost_local::proxy::Proxy;
+use signpost_testkit::wait::PATIENCE;
 use tokio::time::Instant;
 
 use crate::routes::{Brokers, Watch, of, shown};
@@ -42,7 +43,7 @@ async fn dead_brokers_leave_and_live_ones_stay() {
     let mut steady = steady.with_name_servers(through_wire);
     tokio::join!(killed.run(), frozen.run(), steady.run());
     for broker in [&killed, &frozen, &steady] {
-        shown(&servers, &broker.name, &of([broker]), COMMIT_MAX + REPEAT).await;
+        shown(&servers, &broker.name, &of([broker]), PATIENCE).await;
     }
     cluster.note_committed().await;
     let steady_stays = Watch::start(&servers, "steady", &of([&steady]));

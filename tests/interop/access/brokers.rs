@@ -20,8 +20,8 @@ use crate::support::stock::clients::{Clients, PairOptions};
 use crate::support::stock::{CLUSTER, Version};
 
 const TOPIC: &str = "orders";
-/// Brokers register every ten seconds.
-const SHOWN_WITHIN: Duration = Duration::from_secs(15);
+/// Brokers register every ten seconds, and the first attempts of a cold JVM may time out.
+const SHOWN_WITHIN: Duration = Duration::from_secs(35);
 
 #[tokio::test]
 async fn brokers_register_under_their_own_names_and_no_other() {

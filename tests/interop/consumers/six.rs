@@ -13,7 +13,7 @@ use itertools::Itertools as _;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use signpost_mq::{Client, Error, Message, Received};
-use signpost_testkit::wait::until_within;
+use signpost_testkit::wait::{until_true, until_within};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
@@ -136,6 +136,13 @@ impl Stage<'_> {
             assert!(quiet.iter().all(|names| names.len() == 20), "not exactly once: {quiet:?}");
         }
 
+        // A stock broker that handles a heartbeat after its connection has closed keeps that member until it expires. So
+        // these members fall silent first, while the broker stores ten more messages in a queue.
+        for process in commands.iter_mut().chain([&mut killed]) {
+            process.pause().await;
+        }
+        let end = self.ends.lock()[0];
+        until_true("the load goes on", || self.ends.lock()[0] >= end + 10).await;
         killed.kill();
         commands.iter_mut().for_each(Process::kill);
         let (begun, [concurrent, _]) = (Instant::now(), &mut *journals);
