@@ -11,7 +11,7 @@ use tokio::fs::File;
 use tokio::io::{AsyncBufRead, AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _};
 use tokio_util::io::{ReaderStream, StreamReader};
 
-use super::{BODY_BYTES_MAX, ProduceArgs};
+use super::options::{BODY_BYTES_MAX, ProduceArgs};
 use crate::failure::{Failure, about};
 use crate::text::Encoding;
 
