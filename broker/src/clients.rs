@@ -97,6 +97,9 @@ impl<C: Clone> Clients<C> {
             let subscribed = fits && group.subscribe(data, wanted, bytes);
             if subscribed || is_new || former.is_some_and(|former| !group.has_id_of(&former)) {
                 changed.push((name, group.connections()));
+            } else if !is_member {
+                // This may be a new process with a known id. A lite pull consumer takes no queue for 20 s unless it is told.
+                changed.push((name, vec![member.connection.clone()]));
             }
         }
         (changed, all_fit)

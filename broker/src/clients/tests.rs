@@ -35,8 +35,8 @@ fn all_members_are_told_when_one_comes_or_goes_and_only_then() {
     assert_eq!(clients.heartbeat(1, &member("a", 1, 5), beat("g", &[("T", 1)])).0, []);
     assert_eq!(clients.heartbeat(2, &member("b", 2, 5), beat("g", &[("T", 1)])).0, g(&[1, 2]));
     assert_eq!(clients.ids("g"), ["a", "b"]);
-    // The same client reconnects before the broker has noticed that its old connection is closed.
-    assert_eq!(clients.heartbeat(3, &member("b", 3, 6), beat("g", &[("T", 1)])).0, []);
+    // The same client reconnects before the broker has noticed that its old connection is closed. Only it is told.
+    assert_eq!(clients.heartbeat(3, &member("b", 3, 6), beat("g", &[("T", 1)])).0, g(&[3]));
     assert_eq!(clients.closed(2), []);
     assert_eq!(clients.ids("g"), ["a", "b"]);
     assert_eq!(clients.heartbeat(3, &member("a", 3, 7), beat("g", &[("T", 1)])).0, g(&[1, 3]));
