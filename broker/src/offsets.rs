@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use signpost_remoting::body::json;
 use signpost_remoting::response;
 use tokio::sync::{Notify, oneshot};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::refused::Refused;
@@ -27,6 +27,8 @@ const FLUSH_EVERY: Duration = Duration::from_secs(5);
 /// The pause after a write, for each offset in the file: 100 ms for a full table. Without it, a few hundred consumers would
 /// keep the broker writing a large file all the time.
 const PAUSE_PER_OFFSET: Duration = Duration::from_nanos(500);
+/// How long a member that was told of a reset may take to follow it. A 4.9 consumer reports its former progress for 10 s.
+const FOLLOWED_WITHIN: Duration = Duration::from_secs(15);
 /// The maximum number of offsets. At this limit an offset for a further queue is refused.
 const OFFSETS_MAX: usize = 200_000;
 const FREE_OFFSETS: &str = "`mqadmin deleteSubGroup -r true` removes an unused group's offsets";
@@ -49,6 +51,9 @@ pub(crate) struct OffsetTable {
 struct OffsetsState {
     table: OffsetTable,
     count: usize,
+    /// The resets that a member was told of and has not followed yet: by key and queue, the offset and the deadline. Its
+    /// reports are still ignored, or a restart or a failover in that time would undo the reset.
+    unfollowed: BTreeMap<(String, i32), (i64, Instant)>,
     /// How often offsets were forgotten or reset.
     generation: u64,
     dirty: bool,
@@ -77,7 +82,7 @@ impl OffsetsState {
 pub(crate) struct Offsets {
     path: PathBuf,
     state: Mutex<OffsetsState>,
-    /// Whether there may be any resets. Every pull asks, so this is read without the lock.
+    /// Whether there may be any resets that are not told or not followed. Every pull asks, so this is read without the lock.
     has_resets: AtomicBool,
     awaited: Notify,
     /// Cancelled when [`Self::run`] has ended or was dropped.
@@ -122,7 +127,7 @@ impl Offsets {
     }
 
     /// Sets an offset, which is visible at once. The call is ignored while the queue has a reset that the group
-    /// has not been told of yet.
+    /// has not followed yet.
     pub(crate) fn commit(
         &self,
         group: &str,
@@ -130,11 +135,13 @@ impl Offsets {
         queue_id: i32,
         offset: i64,
     ) -> Result<(), Refused> {
-        let (key, mut state) = (key(topic, group), self.state.lock());
-        if state.table.resets.get(&key).is_some_and(|queues| queues.contains_key(&queue_id)) {
+        let (queue, mut state) = ((key(topic, group), queue_id), self.state.lock());
+        if state.table.resets.get(&queue.0).is_some_and(|queues| queues.contains_key(&queue_id))
+            || state.unfollowed.get(&queue).is_some_and(|(_, deadline)| Instant::now() < *deadline)
+        {
             return Ok(());
         }
-        state.set(key, queue_id, offset)
+        state.set(queue.0, queue_id, offset)
     }
 
     /// Resets a group to these offsets: its members learn of it at their next pulls. Source:
@@ -165,7 +172,7 @@ impl Offsets {
         self.state.lock().table.resets.get(&key(topic, group))?.get(&queue_id).copied()
     }
 
-    /// Like `reset_of`, but also removes the reset. The caller must tell the member.
+    /// Like `reset_of`, but the reset counts as told afterwards. The caller must tell the member.
     pub(crate) fn take_reset(&self, group: &str, topic: &str, queue_id: i32) -> Option<i64> {
         let state = &mut *self.state.lock();
         let key = key(topic, group);
@@ -174,9 +181,19 @@ impl Offsets {
         if queues.is_empty() {
             state.table.resets.remove(&key);
         }
-        self.has_resets.store(!state.table.resets.is_empty(), Ordering::Release);
+        state.unfollowed.insert((key, queue_id), (offset, Instant::now() + FOLLOWED_WITHIN));
         state.dirty = true;
         Some(offset)
+    }
+
+    /// Notes that a group pulls from this offset. If it was reset to that offset, it has followed the reset.
+    pub(crate) fn note_pull(&self, group: &str, topic: &str, queue_id: i32, from: i64) {
+        if self.has_resets.load(Ordering::Acquire) {
+            let (queue, mut state) = ((key(topic, group), queue_id), self.state.lock());
+            if state.unfollowed.get(&queue).is_some_and(|(offset, _)| *offset == from) {
+                state.unfollowed.remove(&queue);
+            }
+        }
     }
 
     /// Returns when all offsets set so far are on disk.
@@ -192,12 +209,12 @@ impl Offsets {
     /// Forgets offsets of a topic, or of a group.
     pub(crate) fn forget(&self, is_meant: impl Fn(&str, &str) -> bool) {
         let mut state = self.state.lock();
-        let OffsetTable { offset_table, resets } = &mut state.table;
-        for table in [offset_table, resets] {
-            table.retain(|key, _| {
-                !key.split_once(SEPARATOR).is_some_and(|(topic, group)| is_meant(topic, group))
-            });
-        }
+        let stays = |key: &str| {
+            !key.split_once(SEPARATOR).is_some_and(|(topic, group)| is_meant(topic, group))
+        };
+        state.table.offset_table.retain(|key, _| stays(key));
+        state.table.resets.retain(|key, _| stays(key));
+        state.unfollowed.retain(|(key, _), _| stays(key));
         state.count = state.table.offset_table.values().map(BTreeMap::len).sum();
         state.generation += 1;
         state.dirty = true;
@@ -210,6 +227,7 @@ impl Offsets {
         while !is_last {
             stop.run_until_cancelled(timeout(FLUSH_EVERY, self.awaited.notified())).await;
             is_last = stop.is_cancelled();
+            self.clear_past_resets();
             let offsets = self.clone();
             match tokio::task::spawn_blocking(move || offsets.write()).await {
                 Ok(pause) if pause.as_millis() == 0 => {}
@@ -217,6 +235,13 @@ impl Offsets {
                 Err(error) => tracing::error!(%error, "writing the offsets panicked"),
             }
         }
+    }
+
+    fn clear_past_resets(&self) {
+        let (mut state, now) = (self.state.lock(), Instant::now());
+        state.unfollowed.retain(|_, (_, deadline)| now < *deadline);
+        let has_resets = !state.table.resets.is_empty() || !state.unfollowed.is_empty();
+        self.has_resets.store(has_resets, Ordering::Release);
     }
 
     /// Writes the file if it is outdated, and returns the pause before the next write. Once [`Self::run`] has begun,
@@ -263,7 +288,7 @@ impl Offsets {
     pub(crate) fn replace(&self, table: OffsetTable, generation: u64) {
         let mut state = self.state.lock();
         if state.generation == generation && state.table != table {
-            self.has_resets.store(!table.resets.is_empty(), Ordering::Release);
+            self.has_resets.fetch_or(!table.resets.is_empty(), Ordering::Release);
             state.count = table.offset_table.values().map(BTreeMap::len).sum();
             (state.table, state.dirty) = (table, true);
         }
@@ -313,10 +338,35 @@ mod tests {
         assert_eq!(offsets.take_reset("h", "T", 0), None);
         assert_eq!(offsets.take_reset("g", "T", 0), Some(2));
         assert_eq!(offsets.take_reset("g", "T", 0), None, "told once");
+        offsets.note_pull("g", "T", 0, 2);
         offsets.commit("g", "T", 0, 3).unwrap();
         assert_eq!(offsets.get("g", "T", 0), Some(3));
         offsets.forget(|topic, _| topic == "T");
         assert_eq!(offsets.take_reset("g", "T", 1), None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn reports_count_again_when_a_reset_is_followed_forgotten_or_old() {
+        let directory = tempfile::tempdir().unwrap();
+        let offsets = Offsets::open(directory.path().join("offsets.json")).unwrap();
+        let groups = ["follows", "forgotten", "stays"];
+        let report = |offset| {
+            offsets.clear_past_resets();
+            groups.iter().for_each(|group| offsets.commit(group, "T", 0, offset).unwrap());
+            groups.map(|group| offsets.get(group, "T", 0).unwrap())
+        };
+        for group in groups {
+            offsets.reset(group, "T", &BTreeMap::from([(0, 2)])).unwrap();
+            offsets.take_reset(group, "T", 0).unwrap();
+        }
+        assert_eq!(report(7), [2, 2, 2]);
+        offsets.note_pull("follows", "T", 0, 2);
+        offsets.forget(|_, group| group == "forgotten");
+        offsets.note_pull("stays", "T", 0, 7);
+        assert_eq!(report(8), [8, 8, 2]);
+        sleep(FOLLOWED_WITHIN).await;
+        assert_eq!(report(9), [9, 9, 9]);
+        assert!(!offsets.has_resets.load(Ordering::Acquire), "pulls need no lock again");
     }
 
     #[tokio::test]

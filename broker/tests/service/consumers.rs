@@ -113,6 +113,19 @@ async fn a_start_lowers_offsets_and_resets_to_the_end_of_their_queue() {
     assert_eq!(consumer.pull("T", 0, 1).await.bodies(), ["new"]);
 }
 
+/// A 4.9 consumer goes on reporting its former progress for 10 s after it was told.
+#[tokio::test]
+async fn a_reset_is_not_undone_by_a_consumer_that_has_not_followed_it_yet() {
+    let stage = Stage::with_messages("T", 0, &["0", "1", "2"]).await;
+    let consumer = stage.consumer(&["T"]).await;
+    let reset = [("topic", "T"), ("group", "g"), ("isForce", "true"), ("timestamp", "0")];
+    assert_code(&consumer.call(222, &reset).await, 0);
+    assert_eq!(consumer.pull("T", 0, 3).await.remark, "OFFSET_RESET");
+    assert_eq!(consumer.pull("T", 0, 2).await.bodies(), ["2"]);
+    assert_eq!(consumer.commit("T", "0", "3").await, 0);
+    assert_eq!(stage.crash().await.client("c").progress("T", "0").await, "0");
+}
+
 #[tokio::test]
 async fn ordered_consumers_share_queues_by_locks() {
     let stage = Stage::with_messages("T", 0, &["x"]).await;
