@@ -44,7 +44,7 @@ struct ConsumerGroup<C> {
     bytes: usize,
 }
 
-/// The groups whose members or subscriptions have changed, each with the members to be notified.
+/// The groups whose members, connections or subscriptions have changed, each with the members to be notified.
 pub(crate) type Changed<C> = Vec<(String, Vec<C>)>;
 
 /// All groups with members. `C` is a connection; each has a number of its own.

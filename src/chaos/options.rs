@@ -35,7 +35,8 @@ const SEEDS_MAX: u64 = 100_000;
 /// With --observe nothing is started or broken: clients use a running cluster, under names of their own
 /// that they delete afterwards, and only the checks that are possible from outside are made. If access
 /// control is enforced, this needs the token or the certificate of a credential with the role admin; a
-/// replica's admin token is not enough. If the cluster does not answer at the end, deleting is tried for 60 s.
+/// replica's admin token is not enough. If the cluster does not answer at the end, it tries for 60 s
+/// to delete those names.
 ///
 /// Exit codes: 0 every check held; 1 a promise was broken, or the run could not be made; 2 there is too
 /// little evidence to decide.

@@ -96,7 +96,7 @@ impl Tally {
         self.untold_error = Some(words);
     }
 
-    /// A line about the failures so far, if a send has had no success since the last call.
+    /// A line about the failures so far, if a send has failed or had an unknown outcome since the last call.
     pub(super) fn new_failures(&mut self) -> Option<String> {
         let (error, Self { failed, unknown, .. }) = (self.untold_error.take()?, self);
         Some(format!("so far {failed} failed, {unknown} of unknown outcome; the latest: {error}"))
