@@ -27,8 +27,9 @@ const FLUSH_EVERY: Duration = Duration::from_secs(5);
 /// The pause after a write, for each offset in the file: 100 ms for a full table. Without it, a few hundred consumers would
 /// keep the broker writing a large file all the time.
 const PAUSE_PER_OFFSET: Duration = Duration::from_nanos(500);
-/// How long a member that was told of a reset may take to follow it. A 4.9 consumer reports its former progress for 10 s.
-const FOLLOWED_WITHIN: Duration = Duration::from_secs(15);
+/// How long a member may pause after it was told of a reset. A 4.9 consumer pulls nothing for 10 s, and still reports its
+/// former progress.
+const RESET_PAUSE_MAX: Duration = Duration::from_secs(15);
 /// The maximum number of offsets. At this limit an offset for a further queue is refused.
 const OFFSETS_MAX: usize = 200_000;
 const FREE_OFFSETS: &str = "`mqadmin deleteSubGroup -r true` removes an unused group's offsets";
@@ -51,9 +52,9 @@ pub(crate) struct OffsetTable {
 struct OffsetsState {
     table: OffsetTable,
     count: usize,
-    /// The resets that a member was told of and has not followed yet: by key and queue, the offset and the deadline. Its
-    /// reports are still ignored, or a restart or a failover in that time would undo the reset.
-    unfollowed: BTreeMap<(String, i32), (i64, Instant)>,
+    /// By key and queue, the deadlines of groups that were told of a reset and have not pulled since. Their reports are
+    /// still ignored, or a restart or a failover in that time would undo the reset.
+    paused: BTreeMap<(String, i32), Instant>,
     /// How often offsets were forgotten or reset.
     generation: u64,
     dirty: bool,
@@ -82,7 +83,7 @@ impl OffsetsState {
 pub(crate) struct Offsets {
     path: PathBuf,
     state: Mutex<OffsetsState>,
-    /// Whether there may be any resets that are not told or not followed. Every pull asks, so this is read without the lock.
+    /// Whether there may be any resets or paused groups. Every pull asks, so this is read without the lock.
     has_resets: AtomicBool,
     awaited: Notify,
     /// Cancelled when [`Self::run`] has ended or was dropped.
@@ -127,7 +128,7 @@ impl Offsets {
     }
 
     /// Sets an offset, which is visible at once. The call is ignored while the queue has a reset that the group
-    /// has not followed yet.
+    /// has not been told of yet, and while the group pauses after that.
     pub(crate) fn commit(
         &self,
         group: &str,
@@ -137,7 +138,7 @@ impl Offsets {
     ) -> Result<(), Refused> {
         let (queue, mut state) = ((key(topic, group), queue_id), self.state.lock());
         if state.table.resets.get(&queue.0).is_some_and(|queues| queues.contains_key(&queue_id))
-            || state.unfollowed.get(&queue).is_some_and(|(_, deadline)| Instant::now() < *deadline)
+            || state.paused.get(&queue).is_some_and(|deadline| Instant::now() < *deadline)
         {
             return Ok(());
         }
@@ -181,18 +182,15 @@ impl Offsets {
         if queues.is_empty() {
             state.table.resets.remove(&key);
         }
-        state.unfollowed.insert((key, queue_id), (offset, Instant::now() + FOLLOWED_WITHIN));
+        state.paused.insert((key, queue_id), Instant::now() + RESET_PAUSE_MAX);
         state.dirty = true;
         Some(offset)
     }
 
-    /// Notes that a group pulls from this offset. If it was reset to that offset, it has followed the reset.
-    pub(crate) fn note_pull(&self, group: &str, topic: &str, queue_id: i32, from: i64) {
+    /// Ends a group's pause after a reset. Any pull does that, because a program may choose another offset.
+    pub(crate) fn note_pull(&self, group: &str, topic: &str, queue_id: i32) {
         if self.has_resets.load(Ordering::Acquire) {
-            let (queue, mut state) = ((key(topic, group), queue_id), self.state.lock());
-            if state.unfollowed.get(&queue).is_some_and(|(offset, _)| *offset == from) {
-                state.unfollowed.remove(&queue);
-            }
+            self.state.lock().paused.remove(&(key(topic, group), queue_id));
         }
     }
 
@@ -214,7 +212,7 @@ impl Offsets {
         };
         state.table.offset_table.retain(|key, _| stays(key));
         state.table.resets.retain(|key, _| stays(key));
-        state.unfollowed.retain(|(key, _), _| stays(key));
+        state.paused.retain(|(key, _), _| stays(key));
         state.count = state.table.offset_table.values().map(BTreeMap::len).sum();
         state.generation += 1;
         state.dirty = true;
@@ -239,8 +237,8 @@ impl Offsets {
 
     fn clear_past_resets(&self) {
         let (mut state, now) = (self.state.lock(), Instant::now());
-        state.unfollowed.retain(|_, (_, deadline)| now < *deadline);
-        let has_resets = !state.table.resets.is_empty() || !state.unfollowed.is_empty();
+        state.paused.retain(|_, deadline| now < *deadline);
+        let has_resets = !state.table.resets.is_empty() || !state.paused.is_empty();
         self.has_resets.store(has_resets, Ordering::Release);
     }
 
@@ -338,7 +336,7 @@ mod tests {
         assert_eq!(offsets.take_reset("h", "T", 0), None);
         assert_eq!(offsets.take_reset("g", "T", 0), Some(2));
         assert_eq!(offsets.take_reset("g", "T", 0), None, "told once");
-        offsets.note_pull("g", "T", 0, 2);
+        offsets.note_pull("g", "T", 0);
         offsets.commit("g", "T", 0, 3).unwrap();
         assert_eq!(offsets.get("g", "T", 0), Some(3));
         offsets.forget(|topic, _| topic == "T");
@@ -346,10 +344,10 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn reports_count_again_when_a_reset_is_followed_forgotten_or_old() {
+    async fn after_a_reset_reports_count_again_when_the_group_pulls_is_forgotten_or_takes_long() {
         let directory = tempfile::tempdir().unwrap();
         let offsets = Offsets::open(directory.path().join("offsets.json")).unwrap();
-        let groups = ["follows", "forgotten", "stays"];
+        let groups = ["pulls", "forgotten", "stays"];
         let report = |offset| {
             offsets.clear_past_resets();
             groups.iter().for_each(|group| offsets.commit(group, "T", 0, offset).unwrap());
@@ -360,11 +358,11 @@ mod tests {
             offsets.take_reset(group, "T", 0).unwrap();
         }
         assert_eq!(report(7), [2, 2, 2]);
-        offsets.note_pull("follows", "T", 0, 2);
+        offsets.note_pull("pulls", "T", 0);
         offsets.forget(|_, group| group == "forgotten");
-        offsets.note_pull("stays", "T", 0, 7);
+        offsets.note_pull("stays", "T", 1);
         assert_eq!(report(8), [8, 8, 2]);
-        sleep(FOLLOWED_WITHIN).await;
+        sleep(RESET_PAUSE_MAX).await;
         assert_eq!(report(9), [9, 9, 9]);
         assert!(!offsets.has_resets.load(Ordering::Acquire), "pulls need no lock again");
     }

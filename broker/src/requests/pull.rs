@@ -62,7 +62,7 @@ impl Service {
         if let Some(batch) = self.take_reset(&mut pull) {
             return Ok(answer(&pull, batch));
         }
-        self.offsets.note_pull(&pull.group, &pull.topic, pull.queue_id, pull.from);
+        self.offsets.note_pull(&pull.group, &pull.topic, pull.queue_id);
         let mut batch = self.read(&mut pull).await?;
         // A negative offset means that the consumer knows none. It must not replace the group's progress.
         if header.has(sys_flag::COMMIT_OFFSET) && header.commit_offset >= 0 {

@@ -115,15 +115,18 @@ async fn a_start_lowers_offsets_and_resets_to_the_end_of_their_queue() {
 
 /// A 4.9 consumer goes on reporting its former progress for 10 s after it was told.
 #[tokio::test]
-async fn a_reset_is_not_undone_by_a_consumer_that_has_not_followed_it_yet() {
+async fn a_reset_is_not_undone_by_a_consumer_that_has_not_pulled_again() {
     let stage = Stage::with_messages("T", 0, &["0", "1", "2"]).await;
     let consumer = stage.consumer(&["T"]).await;
     let reset = [("topic", "T"), ("group", "g"), ("isForce", "true"), ("timestamp", "0")];
     assert_code(&consumer.call(222, &reset).await, 0);
     assert_eq!(consumer.pull("T", 0, 3).await.remark, "OFFSET_RESET");
-    assert_eq!(consumer.pull("T", 0, 2).await.bodies(), ["2"]);
     assert_eq!(consumer.commit("T", "0", "3").await, 0);
-    assert_eq!(stage.crash().await.client("c").progress("T", "0").await, "0");
+    assert_eq!(consumer.progress("T", "0").await, "0");
+    // A program that chooses another offset is heard at once.
+    assert_eq!(consumer.pull("T", 0, 2).await.bodies(), ["2"]);
+    assert_eq!(consumer.commit("T", "0", "2").await, 0);
+    assert_eq!(consumer.progress("T", "0").await, "2");
 }
 
 #[tokio::test]
