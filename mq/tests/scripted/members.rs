@@ -1,0 +1,87 @@
+//! Members of a group whose broker or allocation fails.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use signpost_mq::{Allocation, Client, Consumer};
+use signpost_remoting::send::SendHeader;
+use signpost_remoting::{Reply, request, response};
+use signpost_testkit::name_cluster::FakeCluster;
+use signpost_testkit::requests::answer_with;
+use signpost_testkit::wait::{PATIENCE, until_true};
+use tokio::time::{Instant, timeout};
+use tokio_util::sync::DropGuard;
+
+use crate::script::{answer, client_of, member_at, next, skip_seconds, success, with_one_message};
+
+/// Broker `b` is dead, and a proxy in front of it closes each connection.
+#[tokio::test]
+async fn a_member_pauses_after_each_failure_although_its_connection_has_ended() {
+    let (tell, mut codes) = tokio::sync::mpsc::unbounded_channel();
+    let (proxy, _port) = answer_with(move |connection, asked| {
+        connection.close();
+        tell.send(asked.code).ok();
+        Reply::Nothing
+    })
+    .await;
+    let (live, _port) = answer_with(|_, _| Reply::Now(success(0))).await;
+    let (mq, began) = (client_of(&[("a", &live), ("b", &proxy)]), Instant::now());
+    let _consumer = mq.consumer("g").subscribe("t", "*").client_id("c").start().await.unwrap();
+    for _ in 0..4 {
+        while timeout(PATIENCE, codes.recv()).await.unwrap() != Some(request::HEART_BEAT) {}
+    }
+    assert!(began.elapsed() >= Duration::from_secs(1));
+}
+
+/// A consumer whose allocation panics as soon as it sees the route, and its broker's port.
+async fn about_to_panic() -> (Consumer, DropGuard) {
+    let (broker, port) = answer_with(|_, _| Reply::Now(success(0))).await;
+    let names = FakeCluster::new(1);
+    let mq = Client::of_cluster(names.client(Default::default()), Default::default(), None);
+    let allocation = Allocation::Custom(Arc::new(|_, _, _| panic!("as planned")));
+    let consumer = mq.consumer("g").subscribe("t", "*").client_id("c").allocation(allocation);
+    let consumer = consumer.start().await.unwrap();
+    names.put_route("t", &[("a", &broker)]);
+    (consumer, port)
+}
+
+#[tokio::test]
+#[should_panic(expected = "as planned")]
+async fn a_panic_of_a_custom_allocation_reaches_the_program_that_waits_for_messages() {
+    let (mut consumer, _port) = about_to_panic().await;
+    next(&mut consumer).await.ack();
+}
+
+#[tokio::test]
+#[should_panic(expected = "as planned")]
+async fn a_panic_of_a_custom_allocation_reaches_the_program_that_runs_handlers() {
+    let (consumer, _port) = about_to_panic().await;
+    let running = consumer.run(1, std::future::pending::<()>(), |_| async { Ok::<_, String>(()) });
+    timeout(PATIENCE, running).await.unwrap().unwrap();
+}
+
+#[tokio::test]
+async fn a_message_that_is_not_taken_back_comes_again_or_is_copied_to_the_dead_letters() {
+    let (tell, mut sent) = tokio::sync::mpsc::unbounded_channel();
+    let (address, _port) = answer_with(move |_, asked| match asked.code {
+        request::CONSUMER_SEND_MSG_BACK => Reply::Now(answer(response::SYSTEM_ERROR, 0)),
+        request::SEND_MESSAGE_V2 if tell.send(asked.clone()).is_ok() => Reply::Now(success(0)),
+        _ => with_one_message(&asked),
+    })
+    .await;
+    let mut consumer = member_at(&address).start().await.unwrap();
+    next(&mut consumer).await.retry();
+    until_true("it is refused", || consumer.queues()[0].problem.is_some()).await;
+    skip_seconds(5).await;
+    next(&mut consumer).await.dead_letter();
+    let copy = timeout(PATIENCE, sent.recv()).await.unwrap().unwrap();
+    let properties = SendHeader::decode(copy.code, &copy.ext).unwrap().properties;
+    assert!(properties.contains("RETRY_TOPIC\u{1}t\u{2}"), "{properties:?}");
+    // A broadcasting consumer retries a message itself, and gives it up without its broker.
+    let builder = member_at(&address).broadcast(None).retry_pause(Duration::ZERO);
+    let mut consumer = builder.start().await.unwrap();
+    next(&mut consumer).await.retry();
+    next(&mut consumer).await.dead_letter();
+    until_true("it is passed", || consumer.queues()[0].progress == Some(1)).await;
+    assert!(sent.is_empty() && consumer.queues()[0].problem.is_none());
+}
