@@ -13,7 +13,7 @@ use signpost_remoting::message::StoredMessage;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-use crate::names::SCHEDULE_TOPIC;
+use crate::store::SCHEDULE_TOPIC;
 
 #[derive(Debug, Default)]
 struct Waiters {

@@ -8,8 +8,6 @@ use signpost_remoting::message::{
 use crate::refused::Refused;
 use crate::store::{COMMIT_MARK_TOPIC, DELETION_TOPIC, QUEUE_ENDS_TOPIC};
 
-/// The topic in which delayed messages wait. Its queue entries hold delivery times.
-pub(crate) const SCHEDULE_TOPIC: &str = "SCHEDULE_TOPIC_XXXX";
 /// Clients send traces of their messages to this topic.
 pub(crate) const TRACE_TOPIC: &str = "RMQ_SYS_TRACE_TOPIC";
 

@@ -23,10 +23,10 @@ use tokio_util::sync::CancellationToken;
 
 use crate::clock::{self, Clock};
 use crate::config::DELAY_LEVELS_MAX;
-use crate::names::SCHEDULE_TOPIC;
 use crate::refused::Refused;
 use crate::replication::PendingConfirmation;
 use crate::service::Service;
+use crate::store::SCHEDULE_TOPIC;
 use crate::store::read::{Limits, Reader};
 use crate::table_file;
 

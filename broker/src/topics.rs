@@ -19,8 +19,9 @@ use signpost_remoting::send::TOPIC_LIMIT;
 use tokio::sync::mpsc;
 
 use crate::config::BrokerConfig;
-use crate::names::{self, SCHEDULE_TOPIC, TRACE_TOPIC};
+use crate::names::{self, TRACE_TOPIC};
 use crate::refused::Refused;
+use crate::store::SCHEDULE_TOPIC;
 use crate::table_file::{Table, TableFile, TableVersion, Version as _};
 
 /// A topic as `topics.json` and the log store it. This is not the type of the HTTP API, so that a change of the API

@@ -5,17 +5,37 @@
 use std::time::Duration;
 
 use derive_more::Display;
-use serde::{Serialize, Serializer};
+use serde::{Deserialize, Serialize, Serializer};
 use signpost_client::types::PENDING_TOPICS;
+use signpost_mq::MessageQueue;
 use signpost_namesrv::routes::command::{BrokerKey, RouteCommand, RouteOutcome};
 use signpost_raft::machine::{Index, NodeId, Term};
-
-use crate::messages::events::Place;
 
 /// Clients from this number up to `FIRST_OF_STORMS` are intruders: enforced access control must refuse their writes.
 pub(crate) const FIRST_INTRUDER: u64 = 5_000_000;
 /// The first client number of storms. All other clients have lower ones, because a run may have any number of storms.
 pub(crate) const FIRST_OF_STORMS: u64 = 6_000_000;
+
+/// An offset in a queue of the run's topic.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Display, Serialize, Deserialize)]
+#[display("{broker}:{queue} offset {offset}")]
+pub struct Place {
+    /// The broker's name, which all members of its group have.
+    pub(crate) broker: String,
+    pub(crate) queue: u32,
+    /// The position in that queue, from 0.
+    pub(crate) offset: i64,
+}
+
+impl Place {
+    pub(crate) fn new(broker: &str, queue: u32, offset: i64) -> Place {
+        Place { broker: broker.to_owned(), queue, offset }
+    }
+
+    pub(crate) fn of(queue: &MessageQueue, offset: i64) -> Place {
+        Place::new(&queue.broker_name, queue.queue_id, offset)
+    }
+}
 
 /// One call of one client.
 #[derive(Debug, Clone, Serialize)]

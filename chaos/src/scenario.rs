@@ -12,7 +12,6 @@ use smart_default::SmartDefault;
 
 use crate::access::AccessChoice;
 use crate::faults::kind::{FaultKind, MessageRunKind};
-use crate::network::NetworkKind;
 
 macro_rules! built_in {
     ($($name:literal),* $(,)?) => {
@@ -129,6 +128,19 @@ pub struct Scenario {
         ("disk-cache", "4MiB"),
     ]))]
     pub options: BTreeMap<String, String>,
+}
+
+/// How the network is to be made.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum NetworkKind {
+    /// Namespaces where this machine allows them, else proxies.
+    #[default]
+    Auto,
+    /// Network namespaces and nftables: real packet loss. Needs root or user namespaces.
+    Namespaces,
+    /// Proxies in this process, which work everywhere.
+    Proxies,
 }
 
 impl Scenario {

@@ -8,7 +8,8 @@ use signpost_local::Error;
 use signpost_local::cluster::LocalCluster;
 use signpost_remoting::message::StoredMessage;
 
-use crate::messages::events::{Logs, Place, Record};
+use crate::history::Place;
+use crate::messages::events::{Logs, Record};
 
 /// The messages of a topic in the log of this process.
 async fn messages(

@@ -14,10 +14,10 @@ use itertools::Itertools as _;
 use serde::Serialize;
 use signpost_chaos::faults::kind::{FaultKind, MessageRunKind};
 use signpost_chaos::judge::{Judgement, judge};
-use signpost_chaos::network::{self, namespaces};
+use signpost_chaos::network::namespaces;
 use signpost_chaos::observe::{self, observe};
 use signpost_chaos::run::Run;
-use signpost_chaos::scenario::RunRequest;
+use signpost_chaos::scenario::{NetworkKind, RunRequest};
 use signpost_chaos::series::{self, FinishedRun, SeriesSettings};
 use signpost_chaos::summary::{Summary, line, quantile, removal_times};
 use signpost_chaos::verdict::Verdict;
@@ -55,7 +55,7 @@ pub(crate) async fn run(options: &ChaosArgs, format: Format) -> Result<u8, Failu
     let seed = options.seed.unwrap_or_else(|| u64::from(uuid::Uuid::new_v4().as_fields().0));
     if options.observe.is_empty()
         && !options.inside_namespaces
-        && scenario.network != network::NetworkKind::Proxies
+        && scenario.network != NetworkKind::Proxies
         && let Some(words) = namespaces::enter().await
     {
         // The same command replaces this process, so that a signal for this process reaches the run.

@@ -82,6 +82,7 @@ pub use open::{Recovery, StoreOptions, read_all};
 pub use own::bare_message;
 pub(crate) use own::{COMMIT_MARK_TOPIC, DELETION_TOPIC, QUEUE_ENDS_TOPIC};
 pub(crate) use piece::Piece;
+pub(crate) use queues::SCHEDULE_TOPIC;
 pub(crate) use read::Confirmed;
 pub(crate) use replica::LogState;
 

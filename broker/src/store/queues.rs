@@ -10,8 +10,9 @@ use signpost_remoting::message::{StoredMessage, properties};
 
 use super::index::{self, Key};
 use super::own::{self, Kind, QueueEnd};
-use crate::names::SCHEDULE_TOPIC;
 
+/// The topic in which delayed messages wait. Its queue entries hold delivery times.
+pub(crate) const SCHEDULE_TOPIC: &str = "SCHEDULE_TOPIC_XXXX";
 /// Size of an entry of a consume queue.
 pub(super) const ENTRY_BYTES: u64 = 20;
 /// Delays of the levels from 1 on, in ms. Source: RocketMQ `messageDelayLevel`.

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::findings::Judged;
-use crate::messages::events::{Entry, Event, Logs, Place, Record};
+use crate::history::Place;
+use crate::messages::events::{Entry, Event, Logs, Record};
 
 /// A consumer group, a broker and a queue.
 type GroupQueue<'a> = (&'a str, &'a str, u32);

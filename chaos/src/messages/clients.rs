@@ -8,8 +8,9 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::consumer::{HandledFile, handled_event};
-use super::events::{Event, History, Place};
+use super::events::{Event, History};
 use super::{GROUP, TOPIC};
+use crate::history::Place;
 use crate::workload::sends::send_one;
 
 const PULL_GROUP: &str = "chaos-pulls";

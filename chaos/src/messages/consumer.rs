@@ -10,8 +10,9 @@ use signpost_mq::{Client, Error, Options, Received};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use super::events::{Event, Place};
+use super::events::Event;
 use super::{GROUP, TOPIC};
+use crate::history::Place;
 use crate::random::Random;
 use crate::stored;
 

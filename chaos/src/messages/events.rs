@@ -3,34 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use derive_more::Display;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use signpost_mq::MessageQueue;
 use tokio::time::Instant;
 
-use crate::history::{Call, Operation, Outcome};
-
-/// An offset in a queue of the run's topic.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Display, Serialize, Deserialize)]
-#[display("{broker}:{queue} offset {offset}")]
-pub struct Place {
-    /// The broker's name, which all members of its group have.
-    pub(crate) broker: String,
-    pub(crate) queue: u32,
-    /// The position in that queue, from 0.
-    pub(crate) offset: i64,
-}
-
-impl Place {
-    pub(crate) fn new(broker: &str, queue: u32, offset: i64) -> Place {
-        Place { broker: broker.to_owned(), queue, offset }
-    }
-
-    pub(crate) fn of(queue: &MessageQueue, offset: i64) -> Place {
-        Place::new(&queue.broker_name, queue.queue_id, offset)
-    }
-}
+use crate::history::{Call, Operation, Outcome, Place};
 
 /// One thing that a client has learned or done. `id` is a message's body, which no other message of the run has.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -15,14 +15,13 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
 use signpost_local::Error;
 use signpost_local::plan::ReplicaPlan;
 use signpost_raft::machine::NodeId;
 
 use self::namespaces::Namespaces;
 use self::proxy::Proxies;
-use crate::scenario::RunRequest;
+use crate::scenario::{NetworkKind, RunRequest};
 
 /// This percentage of packets are lost on a lossy link.
 const LOSS_PERCENT: u64 = 25;
@@ -45,19 +44,6 @@ pub(crate) enum Trouble {
 
 /// The links that do not work as usual.
 type Troubles = BTreeMap<Link, Trouble>;
-
-/// How the network is to be made.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum NetworkKind {
-    /// Namespaces where this machine allows them, else proxies.
-    #[default]
-    Auto,
-    /// Network namespaces and nftables: real packet loss. Needs root or user namespaces.
-    Namespaces,
-    /// Proxies in this process, which work everywhere.
-    Proxies,
-}
 
 #[derive(Debug)]
 pub(crate) enum Network {

@@ -7,8 +7,7 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::recorder::Recorder;
-use crate::history::{self, Answer, Call, Outcome};
-use crate::messages::events::Place;
+use crate::history::{self, Answer, Call, Outcome, Place};
 
 /// The client number of the first producer. Workers and auditors have lower numbers.
 const FIRST_PRODUCER: u64 = 1_000_000;

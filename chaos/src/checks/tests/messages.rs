@@ -2,7 +2,8 @@ use std::collections::BTreeMap;
 
 use super::story::NOTHING;
 use crate::checks::messages::{copies, handled, kept, once, progress, seen, skips};
-use crate::messages::events::{Entry, Event, Logs, Place, Record};
+use crate::history::Place;
+use crate::messages::events::{Entry, Event, Logs, Record};
 
 fn at(offset: i64) -> Place {
     Place::new("a", 0, offset)
