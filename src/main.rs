@@ -140,7 +140,7 @@ async fn dispatch(cli: Cli) -> Result<u8, Failure> {
     };
     let went_wrong = ended.as_ref().map_or_else(|why| why.code != USAGE, |code| *code != OK);
     if let Some(target) = target.filter(|_| went_wrong) {
-        target.tell_wrong_ports(tells_answers).await;
+        target.tell_likely_causes(tells_answers).await;
     }
     ended
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use itertools::Itertools as _;
 use serde::de::DeserializeOwned;
 use signpost_client::types::ClusterStatus;
 use signpost_client::{Dial, Secret};
@@ -27,7 +28,7 @@ pub(crate) struct Prober {
 }
 
 impl Prober {
-    /// A prober without a token, for [`Self::wrong_ports`].
+    /// A prober without a token, for [`Self::problems`].
     pub(crate) fn anonymous(dialer: Arc<dyn Dial>) -> Self {
         Self { dialer, token: None, timeout: PROTOCOL_PATIENCE }
     }
@@ -43,30 +44,39 @@ impl Prober {
     }
 
     /// Warnings about addresses `host:port` that speak RocketMQ's protocol instead of HTTP: RocketMQ's users tend to give
-    /// that port. It also reports HTTP error answers, unless `has_told` says that they have been shown already.
-    pub(crate) async fn wrong_ports(&self, replicas: &[String], has_told: bool) -> Vec<String> {
+    /// that port. It also reports HTTP error answers, and why no replica is reached, unless `has_told` says that this has
+    /// been shown already.
+    pub(crate) async fn problems(&self, replicas: &[String], has_told: bool) -> Vec<String> {
         let each = replicas.iter().map(async |replica| {
             // HTTP is tried first, so that an HTTP port gets no frame that it cannot read. A replica's port for
             // RocketMQ's protocol answers HTTP too, and names the right port.
             match self.get(replica, "/livez", PROTOCOL_PATIENCE).await {
                 Ok(answered) if answered.status != 200 && !has_told => {
-                    Some(format!("{replica} answers {}", answered.text()))
+                    Ok(Some(format!("{replica} answers {}", answered.text())))
                 }
+                Ok(_) => Ok(None),
                 Err(_) if speaks_rocketmq(replica).await => {
                     let port = port_of(replica).parse::<u16>().unwrap_or(0);
                     let probably = match port.saturating_sub(REMOTING_ABOVE_HTTP) {
                         0 => String::new(),
                         port => format!("; try {}:{port}", host_of(replica)),
                     };
-                    Some(format!(
+                    Ok(Some(format!(
                         "{replica} is a port of RocketMQ's own protocol ({REMOTING_PORT} by default), and HTTP is \
                          needed here ({HTTP_PORT} by default){probably}"
-                    ))
+                    )))
                 }
-                _ => None,
+                Err(why) => Err(format!("{replica}: {why}")),
             }
         });
-        join_all(each).await.into_iter().flatten().collect()
+        let (reached, unreached): (Vec<_>, Vec<_>) =
+            join_all(each).await.into_iter().partition_result();
+        // While one replica answers, it explains nothing that others are down.
+        if reached.is_empty() && !has_told {
+            unreached
+        } else {
+            reached.into_iter().flatten().collect()
+        }
     }
 
     async fn get(&self, replica: &str, path: &str, within: Duration) -> Result<Answer, String> {
@@ -135,7 +145,7 @@ mod tests {
         let (_mute, silent) = signpost_testkit::listen().await;
         let rocketmq = rocketmq().await;
         let prober = Prober::anonymous(Arc::new(TcpDialer));
-        let said = prober.wrong_ports(&[silent, rocketmq.clone()], true).await;
+        let said = prober.problems(&[silent, rocketmq.clone()], true).await;
         assert_eq!(said.len(), 1, "{said:?}");
         assert!(said[0].starts_with(&rocketmq) && said[0].contains("HTTP is needed"), "{said:?}");
     }

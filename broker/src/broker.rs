@@ -292,7 +292,7 @@ async fn listen(
         }
         StartError::Address { option, address: address.to_owned(), source }
     };
-    let listener = TcpListener::bind(address).await.map_err(failed)?;
+    let listener = signpost_remoting::listen::listen(address).await.map_err(failed)?;
     let addr = listener.local_addr().map_err(failed)?;
     Ok((listener, addr))
 }

@@ -66,11 +66,13 @@ impl ClientOptions {
 }
 
 async fn dial_tcp(address: String) -> io::Result<(Box<dyn Stream>, SocketAddr)> {
-    let socket =
-        address.rsplit_once(':').and_then(|(host, port)| ip_of(host).zip(port.parse().ok()));
-    let stream = match socket {
-        Some((ip, port)) => TcpStream::connect((ip.to_canonical(), port)).await?,
-        None => TcpStream::connect(&address).await?,
+    let parts = address.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse().ok()?)));
+    let (host, port) =
+        parts.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidInput, "expected host:port"))?;
+    let stream = match ip_of(host) {
+        Some(ip) => TcpStream::connect((ip.to_canonical(), port)).await?,
+        // The system finds the interface of a link-local address, as in `[fe80::1%eth0]`, but takes no brackets.
+        None => TcpStream::connect((host.trim_matches(['[', ']']), port)).await?,
     };
     stream.set_nodelay(true)?;
     let peer = stream.peer_addr()?;

@@ -16,6 +16,7 @@
 //! | [`proxy`] | the PROXY protocol, by which load balancers name their clients; [`networks`] ranges of addresses |
 //! | `other_protocol` | [`OtherProtocol`]: recognises peers that speak TLS or HTTP, and refuses them in their protocol |
 //! | [`connection`] | one TCP connection, on which both sides may send requests |
+//! | [`listen`] | binds a server's port |
 //! | [`server`] | [`serve`]: accepts connections, in plain text or with TLS, and hands requests to a [`Handler`] |
 //! | [`client`] | [`Client`]: one connection to each address; errors say whether a request may have been carried out |
 //!
@@ -37,6 +38,7 @@ mod fields;
 pub mod frame;
 mod header;
 pub mod language;
+pub mod listen;
 pub mod message;
 pub mod namesrv;
 pub mod networks;

@@ -165,12 +165,19 @@ impl Target {
         Ok(Prober { dialer, token: self.access.token().unwrap_or_default(), timeout: self.timeout })
     }
 
-    /// Warns of each replica address that has the port of RocketMQ's protocol instead of the HTTP port.
-    /// `has_told` means that the command has already shown the replicas' error answers.
-    pub(crate) async fn tell_wrong_ports(&self, has_told: bool) {
+    /// After a failure, warns of what the error does not show: a certificate that does not count, or the port of RocketMQ's
+    /// protocol instead of the HTTP port. `has_told` means that the command has already shown why its calls failed.
+    pub(crate) async fn tell_likely_causes(&self, has_told: bool) {
+        if let Some(why) =
+            self.access.tls.load().ok().flatten().and_then(|keys| keys.client_problem())
+        {
+            output::complain(format!(
+                "signpost: replicas may take this command for anonymous, because {why}"
+            ));
+        }
         let client = self.access.client(&self.replicas(), ClientOptions::default());
         let (Ok(client), Ok(prober)) = (client, self.prober()) else { return };
-        for wrong in prober.wrong_ports(&client.replicas(), has_told).await {
+        for wrong in prober.problems(&client.replicas(), has_told).await {
             output::complain(format!("signpost: {wrong}"));
         }
     }

@@ -50,7 +50,7 @@ pub(super) fn stock_servers(
     target: &Target,
 ) -> Result<Vec<NameServer>, Failure> {
     let parse = |address: &String| {
-        parse_host_port(address).map_err(|_| {
+        parse_address(address).ok_or_else(|| {
             let address = excerpt(address);
             Failure::usage(format!("--{option} {address}: expected host:port, such as old1:9876"))
         })
@@ -65,6 +65,14 @@ pub(super) fn stock_servers(
     let client = client(keys.map(|keys| TlsClient::new(keys, ServerCheck::Nothing)));
     let server = |address| NameServer::new(address, Side::Stock, &client, target.timeout);
     Ok(addresses.into_iter().map(server).collect())
+}
+
+/// `host:port`. As in RocketMQ's programs, an IPv6 address needs no brackets.
+fn parse_address(text: &str) -> Option<String> {
+    match (units::ip_of(units::host_of(text)), units::port_of(text).parse()) {
+        (Some(ip), Ok(port)) => Some(SocketAddr::new(ip, port).to_string()),
+        _ => parse_host_port(text).ok(),
+    }
 }
 
 impl NameServer {
@@ -163,4 +171,18 @@ fn body<T>(
         return Err(format!("asked for {what}, it answers code {}: {remark}", answer.code));
     }
     read(&answer.body).map_err(|error| format!("asked for {what}: {}", excerpt(&error.to_string())))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn addresses_are_read_as_mqadmin_reads_them() {
+        for spelling in ["[::1]:9876", "::1:9876", "0:0:0:0:0:0:0:1:9876"] {
+            assert_eq!(parse_address(spelling).as_deref(), Some("[::1]:9876"));
+        }
+        assert_eq!(parse_address("old1:9876").as_deref(), Some("old1:9876"));
+        assert_eq!(["old1", "::1", "[::1]:x"].map(parse_address), [None, None, None]);
+    }
 }

@@ -11,11 +11,13 @@
 //! | [`readiness`] | says in the log, and to systemd, when a start is over |
 //! | [`certificates`] | warns before certificates expire |
 //! | [`data_dir_watch`] | notices that files of a running replica were removed |
+//! | [`ip_versions`] | warns of a listener that does not take the IP version of its clients |
 //! | [`open_files`] | raises the limit on open files, and divides it among the listeners |
 
 pub(crate) mod broker;
 mod certificates;
 mod data_dir_watch;
+pub(crate) mod ip_versions;
 pub(crate) mod namesrv;
 mod open_files;
 mod readiness;

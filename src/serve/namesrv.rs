@@ -18,12 +18,13 @@ use signpost_raft::disk::sled::{DiskOpenError, SledDisk};
 use signpost_raft::disk::{Disk, is_transient};
 use signpost_raft::network::{Tcp, secured};
 use signpost_raft::replica::{OpenError, Replica, StopReason};
+use signpost_remoting::listen::listen;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::readiness::tell_when_ready;
-use super::replica_config::{SecurityOptions, node_config, raft_config};
+use super::replica_config::{SecurityOptions, missed_listeners, node_config, raft_config};
 use super::{ServiceProcess, certificates, data_dir_watch, open_files, panicked};
 use crate::failure::{Failure, OK, about_option};
 use crate::units::{PeerEntry, host_of, is_loopback, parse_duration_range};
@@ -156,6 +157,8 @@ pub(crate) async fn run(options: &NamesrvArgs) -> Result<u8, Failure> {
     let peers = bind("peer-addr", &options.peer_addr).await?;
     let clients = bind("http-addr", &options.http_addr).await?;
     let remoting = remoting_address(&options.remoting_addr).await?;
+    let warnings = missed_listeners(options);
+    background.spawn(async { warnings.await.iter().for_each(|text| tracing::warn!("{text}")) });
 
     let (assembly, machine) = Assembly::new(node_config).map_err(Failure::usage)?;
     let disk = open_disk(options.data_dir.join(RAFT_DIR), options.disk_cache).await?;
@@ -238,7 +241,7 @@ pub(crate) async fn run(options: &NamesrvArgs) -> Result<u8, Failure> {
 }
 
 async fn bind(option: &str, address: &str) -> Result<TcpListener, Failure> {
-    TcpListener::bind(address).await.map_err(|error| about_option(option, address, error))
+    listen(address).await.map_err(|error| about_option(option, address, error))
 }
 
 /// How the process ends. The exit code tells a supervisor whether it may start the replica again.

@@ -10,6 +10,7 @@ use signpost_raft::config::Config as RaftConfig;
 use signpost_tls::{PortSecurity, TlsKeys};
 use uuid::Uuid;
 
+use super::ip_versions::{ClientsTry, mismatch};
 use super::namesrv::NamesrvArgs;
 use crate::cli::tls::{PortProtocol, TlsOptions};
 use crate::secrets::SECRETS_KEY_FILE;
@@ -131,6 +132,20 @@ pub(super) fn raft_config(options: &NamesrvArgs) -> Result<RaftConfig, String> {
         journal: options.journal.clone(),
     };
     config.validate().map(|()| config)
+}
+
+/// Warnings of the listeners that do not take the IP version of their advertised address.
+pub(crate) fn missed_listeners(options: &NamesrvArgs) -> impl Future<Output = Vec<String>> + use<> {
+    let (config, http, remoting) =
+        (raft_config(options), options.http_addr.clone(), options.remoting_addr.clone());
+    async move {
+        let Ok(config) = config else { return Vec::new() };
+        let (http, remoting) = tokio::join!(
+            mismatch("http-addr", &http, &config.http_advertise, ClientsTry::All),
+            mismatch("remoting-addr", &remoting, &config.remoting_advertise, ClientsTry::Ipv4First),
+        );
+        http.into_iter().chain(remoting).collect()
+    }
 }
 
 /// The address that is advertised for a listener. Nobody can dial a wildcard host or port 0, so they count as not given:

@@ -5,7 +5,7 @@ use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
 use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::pem::{self, PemObject as _};
 
 /// No certificate or key file is larger.
 const FILE_BYTES_MAX: u64 = 1 << 20;
@@ -83,7 +83,16 @@ pub(crate) fn certificates(
     match CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>() {
         Ok(found) if found.is_empty() => Err(wrong(path, "no certificate in PEM".into())),
         Ok(found) => Ok(found),
-        Err(error) => Err(wrong(path, format!("no certificate in PEM: {error}"))),
+        Err(error) => Err(wrong(path, format!("no certificate in PEM: {}", in_words(&error)))),
+    }
+}
+
+/// Why a text is no PEM. The library's own messages would show parts of the text as lists of numbers.
+pub(crate) fn in_words(error: &pem::Error) -> String {
+    match error {
+        pem::Error::MissingSectionEnd { .. } => "the file is cut short before its END line".into(),
+        pem::Error::IllegalSectionStart { .. } => "a BEGIN line is damaged or cut short".into(),
+        other => other.to_string(),
     }
 }
 

@@ -15,6 +15,8 @@ use x509_cert::der::asn1::ObjectIdentifier;
 use x509_cert::ext::pkix::BasicConstraints;
 use x509_cert::name::Name;
 
+use crate::files::in_words;
+
 /// A certificate may be used this long before it was made: the clocks of other hosts may be slow.
 const CLOCK_TOLERANCE: Duration = Duration::from_secs(24 * 3600);
 
@@ -67,7 +69,8 @@ impl Authority {
     /// The texts do not hold such a certificate and its key.
     pub fn open(certificate: &str, key: &str) -> Result<Self, IssueError> {
         let wrong = |error: &dyn std::fmt::Display| IssueError::Authority(error.to_string());
-        let der = CertificateDer::from_pem_slice(certificate.as_bytes()).map_err(|e| wrong(&e))?;
+        let der = CertificateDer::from_pem_slice(certificate.as_bytes())
+            .map_err(|e| wrong(&in_words(&e)))?;
         let certificate = Certificate::from_der(&der).map_err(|e| wrong(&e))?.tbs_certificate;
         let key = KeyPair::from_pem(key).map_err(|e| wrong(&e))?;
         let of_certificate = &certificate.subject_public_key_info.subject_public_key;

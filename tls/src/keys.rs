@@ -16,7 +16,7 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
 use crate::client_certificate::IfTrusted;
-use crate::files::{TlsError, TlsFiles, certificates, read_all, wrong};
+use crate::files::{TlsError, TlsFiles, certificates, in_words, read_all, wrong};
 use crate::names::{dns_names, replica_name_in, validity_of};
 use crate::verify::{AnyClient, ServerAnywhere, ServerCheck, provider};
 
@@ -146,6 +146,14 @@ impl TlsKeys {
         verified.err().map(|error| format!("the trusted authorities do not accept it ({error})"))
     }
 
+    /// Why a server that trusts the same authorities would take this client for anonymous now. Without a certificate or
+    /// an authority it is `None`.
+    pub fn client_problem(&self) -> Option<String> {
+        let loaded = self.loaded();
+        let own = loaded.own.as_ref().filter(|_| loaded.clients.is_some())?;
+        loaded.names_of(Some(&own.cert)).err()
+    }
+
     pub(crate) fn loaded(&self) -> Arc<Loaded> {
         self.0.load_full()
     }
@@ -245,7 +253,7 @@ fn certified_key(
     key: &[u8],
 ) -> Result<CertifiedKey, TlsError> {
     let key = PrivateKeyDer::from_pem_slice(key)
-        .map_err(|error| wrong(key_path, format!("no private key in PEM: {error}")))?;
+        .map_err(|error| wrong(key_path, format!("no private key in PEM: {}", in_words(&error))))?;
     CertifiedKey::from_der(chain, key, &provider()).map_err(|error| match error {
         rustls::Error::InconsistentKeys(_) => {
             wrong(key_path, format!("not the key of the certificate in {}", path.display()))

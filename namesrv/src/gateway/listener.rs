@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use signpost_remoting::connection::ConnectionLimits;
+use signpost_remoting::listen::{self, BACKLOG};
 use signpost_remoting::server::{self, Listener, SecuredListener};
 use signpost_remoting::{FrameLimits, ServerLimits};
 use signpost_tls::PortSecurity;
@@ -20,9 +21,6 @@ use tokio_util::sync::CancellationToken;
 use super::Gateway;
 use crate::config::NodeConfig;
 use crate::service::NameService;
-
-/// Connections that wait in the kernel until they are accepted (RocketMQ's `serverSocketBacklog`).
-const BACKLOG: u32 = 1024;
 
 /// How long a stop waits for answers that are under way.
 const DRAIN: Duration = Duration::from_secs(5);
@@ -41,14 +39,7 @@ impl ReservedAddress {
     /// # Errors
     /// The address is in use, or does not belong to this machine.
     pub fn bind(address: SocketAddr) -> io::Result<Self> {
-        let socket = match address {
-            SocketAddr::V4(_) => TcpSocket::new_v4()?,
-            SocketAddr::V6(_) => TcpSocket::new_v6()?,
-        };
-        // A replica that is restarted can bind the address at once.
-        socket.set_reuseaddr(true)?;
-        socket.bind(address)?;
-        Ok(Self(socket))
+        listen::bind(address).map(Self)
     }
 
     /// The address, with the port that the system has chosen if port 0 was given.

@@ -97,7 +97,9 @@ impl NameService {
         let Some(master) = tables.live_master(name) else { return Reach::Away };
         let address = &master.address;
         let why = match socket_of(address) {
-            None => format!("{address} has a host name, and replicas call IP addresses only"),
+            None => format!(
+                "{address} has a host name or is link-local, and replicas call no such address"
+            ),
             Some(socket) if !self.is_one_host(socket.ip()) => {
                 format!("{address} is another host to each replica")
             }

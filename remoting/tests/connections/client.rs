@@ -52,6 +52,15 @@ async fn nobody_listening_is_definite() {
     assert!(error.to_string().contains("refused"), "{error}");
 }
 
+/// Nothing has this address on the loopback interface, but the attempt must get as far as the system's `connect`.
+#[tokio::test]
+#[cfg(target_os = "linux")]
+async fn a_link_local_address_is_dialled_over_the_interface_that_it_names() {
+    let client = Client::new(ClientOptions::default());
+    let error = client.invoke("[fe80::1%lo]:1", request(10, 0), SECOND).await.unwrap_err();
+    assert!(!error.to_string().contains("lookup"), "{error}");
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_connection_that_cannot_be_made_in_time_is_definite() {
     let dial: Dial = Arc::new(|_| Box::pin(std::future::pending()));

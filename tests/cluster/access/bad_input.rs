@@ -19,7 +19,7 @@ use tokio::time::Instant;
 use super::{OPS, administered, set_mode};
 use crate::support::brokers::register;
 use crate::support::cluster::{Cluster, Settings};
-use crate::support::program::{run, signpost};
+use crate::support::program::{Ended, run, signpost};
 use crate::support::security::Certificates;
 
 /// Clients that begin a handshake and never finish it.
@@ -129,6 +129,9 @@ async fn a_certificate_that_has_ended_proves_nothing_and_is_named() {
     let is_named =
         |why: &CallError| why.status() == Some(401) && why.to_string().contains("has expired");
     until_seen("it proves nothing any more", refusal, is_named).await;
+    let (replica, dir) = (cluster.http(1), certificates.dir(OPS));
+    let list = format!("access list --namesrv https://{replica} --tls-dir {}", dir.display());
+    signpost(&list, &[]).await.exits(1, &["for anonymous, because its certificate", "expired"]);
 
     let keys = TlsKeys::load(TlsFiles::in_dir(&certificates.dir(OPS))).expect("readable");
     let running = cluster.client_showing(keys.clone());
@@ -141,12 +144,15 @@ async fn a_certificate_that_has_ended_proves_nothing_and_is_named() {
     replace(&certificates, "replica 1", "1.replica.signpost", Duration::ZERO);
     cluster.start_replica(1).await;
     let reader = certificates.issue("client reader").await;
-    let replica = cluster.http(1);
-    let line =
-        format!("brokers --timeout 1s --namesrv https://{replica} --tls-dir {}", reader.display());
+    let target = format!("--namesrv https://{replica} --tls-dir {}", reader.display());
+    let line = format!("brokers --timeout 1s {target}");
     // The certificate expires at the end of the second in which it was issued.
     let refusal = async || signpost(&line, &[]).await.result().err().ok_or("it is accepted");
     until("the replica's certificate is refused", refusal).await.says(&["expired"]);
+    let produce = format!("produce t --send-timeout 1ms {target}");
+    let is_told = |ended: &Ended| ended.stderr.contains("expired");
+    until_seen("so it is by produce", async || Ok::<_, ()>(signpost(&produce, &[]).await), is_told)
+        .await;
     cluster.until_logged(1, "has ended on").await;
     let alarms = async || Ok::<_, ()>(cluster.signpost("cluster alarms").await.stdout);
     until_seen("it raises an alarm", alarms, |alarms| alarms.contains("has ended on")).await;

@@ -19,6 +19,8 @@ fn errors_name_the_file_and_what_is_wrong_with_it() {
     fs::write(dir.join("large"), vec![b'\n'; 2 << 20]).expect("written");
     let damaged = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n";
     fs::write(dir.join("damaged"), damaged).expect("written");
+    fs::write(dir.join("half"), &damaged[..30]).expect("written");
+    fs::write(dir.join("begun"), &damaged[..15]).expect("written");
     let files = authority.files();
     let named = |name: &str| Some(dir.join(name));
     let with_key = |key| TlsFiles { key, ..files.clone() };
@@ -33,6 +35,8 @@ fn errors_name_the_file_and_what_is_wrong_with_it() {
         (with_key(other.files().key), "tls.key", "not the key of the certificate in"),
         (with_certificate(named("empty")), "empty", "no certificate"),
         (with_certificate(named("tls.key")), "tls.key", "no certificate"),
+        (with_certificate(named("half")), "half", "cut short before its END line"),
+        (with_key(named("begun")), "begun", "BEGIN line is damaged"),
         (with_authority(named("damaged")), "damaged", "not usable"),
         (with_authority(named("empty")), "empty", "no certificate"),
         (with_authority(named("tls.key")), "tls.key", "no certificate"),
