@@ -1,7 +1,6 @@
 //! How a replica becomes a part of a cluster, and how it learns that it was removed.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,7 +10,6 @@ use uuid::Uuid;
 
 use crate::bootstrap::{BootstrapStep, ProbeResults, next_step};
 use crate::machine::{Index, NodeId};
-use crate::peer::dial::DialError;
 use crate::peer::hello::ReplicaInfo;
 use crate::rounds::types::ReadError;
 use crate::shared::Core;
@@ -109,19 +107,9 @@ async fn probe_peers(core: &Core) -> ProbeResults {
     let others = core.config.peers.iter().filter(|(id, _)| **id != core.node_id());
     let probes = others.map(|(id, address)| async move {
         let answer = core.dialer.probe(address, core.probe_timeout()).await;
-        (*id, answer.map_err(|error| explain(&error)))
+        (*id, answer.map_err(|error| error.with_advice()))
     });
     join_all(probes).await.into_iter().collect()
-}
-
-fn explain(error: &DialError) -> String {
-    use io::ErrorKind::{ConnectionReset, InvalidData, UnexpectedEof};
-    match error {
-        DialError::Io(io) if matches!(io.kind(), ConnectionReset | InvalidData | UnexpectedEof) => {
-            format!("{error}; is this the port of its --peer-addr?")
-        }
-        _ => error.to_string(),
-    }
 }
 
 /// The members that answer, each on the disk to which its number is bound.

@@ -154,6 +154,7 @@ impl NewCluster {
     /// It does not answer, has another number, or is not empty.
     pub async fn add_voter(&mut self, id: NodeId, address: &str) -> Result<(), PeerProblem> {
         let info = self.dialer.probe(address, PROBE_TIMEOUT).await.map_err(|error| {
+            let error = error.with_advice();
             PeerProblem::Silent(format!("replica {id} does not answer at {address}: {error}"))
         })?;
         if info.id != id {

@@ -160,14 +160,19 @@ impl RestorePlan {
         let locked_keys = locked_keys.map_err(Failure::usage)?;
         let begun = Instant::now();
         for (id, address) in self.peers.iter().filter(|(id, _)| **id != self.replica.node_id) {
+            let mut has_told = false;
             while let Err(problem) = self.cluster.add_voter(*id, address).await {
                 let advice = match problem {
                     PeerProblem::Silent { .. } if begun.elapsed() < self.wait_for_peers => {
+                        if !std::mem::replace(&mut has_told, true) {
+                            let patience = units::exact_duration(self.wait_for_peers);
+                            output::complain(format!("waiting up to {patience}: {problem}"));
+                        }
                         sleep(ASK_INTERVAL).await;
                         continue;
                     }
                     PeerProblem::Silent { .. } => {
-                        ". Start all other replicas in --peers first, with empty data directories. If one \
+                        "\nAll other replicas in --peers must run, with empty data directories. If one \
                          cannot be started, leave it out of --peers everywhere, and add it later"
                     }
                     PeerProblem::Unfit(_) => "",

@@ -25,6 +25,21 @@ pub(crate) enum DialError {
     Refused { address: String, refusal: Refusal },
 }
 
+impl DialError {
+    /// The error, with its likely causes if a server has accepted the connection but not the handshake.
+    pub(crate) fn with_advice(&self) -> String {
+        use io::ErrorKind::{ConnectionReset, InvalidData, UnexpectedEof};
+        match self {
+            Self::Io(io) if matches!(io.kind(), ConnectionReset | InvalidData | UnexpectedEof) => {
+                format!(
+                    "{self}; is this the port of its --peer-addr, and do --peer-tls and the certificates of both fit?"
+                )
+            }
+            _ => self.to_string(),
+        }
+    }
+}
+
 /// A connection whose handshake has succeeded.
 struct Connected {
     frames: Frames,

@@ -140,7 +140,7 @@ pub(crate) enum Refusal {
 fn other_cluster(ours: &Option<Uuid>) -> String {
     let Some(ours) = ours else { return "no cluster yet, and was not expected in yours".into() };
     format!(
-        "cluster {ours}, bootstrapped apart from yours under the same name: one of the two data \
+        "cluster {ours}, which was bootstrapped or restored apart from yours under the same name: one of the two data \
          directories is not of this cluster"
     )
 }
@@ -171,13 +171,16 @@ pub(crate) fn judge(hello: &Hello, cluster_name: &str, us: &ReplicaInfo) -> Verd
         }
         return Verdict::Accept;
     }
+    // The cluster is compared first. After a restore the disks differ too, but it is the former member that must be replaced.
+    let is_foreign = us.cluster.is_some() && hello.cluster != us.cluster;
+    let Some(cluster) = hello.cluster.filter(|_| !is_foreign) else {
+        return Verdict::Refuse(Refusal::Cluster { ours: us.cluster });
+    };
     if hello.to_disk != Some(us.disk_id) {
         return Verdict::Refuse(Refusal::Disk { ours: us.disk_id });
     }
-    match (hello.cluster, us.cluster) {
-        (Some(theirs), Some(ours)) if theirs == ours => {}
-        (Some(theirs), None) => return Verdict::Join(theirs),
-        (_, ours) => return Verdict::Refuse(Refusal::Cluster { ours }),
+    if us.cluster.is_none() {
+        return Verdict::Join(cluster);
     }
     // An unknown sender is a member that this replica has not heard of yet: it has named the right disk and cluster.
     match us.members.iter().find(|member| member.id == hello.from) {
@@ -256,7 +259,9 @@ mod tests {
     fn each_wrong_identity_is_refused() {
         let uuid = Uuid::from_u128;
         let other_name = Hello { cluster_name: "other".into(), ..hello() };
+        let former_member = Hello { cluster: Some(uuid(8)), to_disk: Some(uuid(23)), ..hello() };
         for (hello, refusal) in [
+            (former_member, Refusal::Cluster { ours: Some(uuid(7)) }),
             (other_name, Refusal::ClusterName { ours: "names".into() }),
             (Hello { cluster: Some(uuid(8)), ..hello() }, Refusal::Cluster { ours: Some(uuid(7)) }),
             (Hello { to: Some(3), ..hello() }, Refusal::Node { ours: 2 }),

@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use uuid::Uuid;
 
+use super::dial::DialError;
 use super::hello::{Hello, Refusal};
 use crate::machine::NodeId;
 
@@ -24,6 +25,8 @@ enum Refused {
     Replica(NodeId, Uuid),
     /// A program at this IP address that has not proved that it is a replica.
     Stranger(IpAddr),
+    /// This replica, by that peer.
+    By(NodeId),
 }
 
 /// When each refused replica or host was last logged.
@@ -49,6 +52,12 @@ impl RefusalLog {
     pub(super) fn warn_of_stranger(&self, from: SocketAddr, error: &io::Error) {
         if self.is_due(Refused::Stranger(from.ip())) {
             tracing::warn!(%from, %error, "refused a connection to the port for replicas");
+        }
+    }
+
+    pub(super) fn warn_of_refusal_by(&self, peer: NodeId, error: &DialError) {
+        if self.is_due(Refused::By(peer)) {
+            tracing::warn!(peer, %error, "a peer refuses this replica");
         }
     }
 

@@ -35,6 +35,7 @@ use super::dial::{DialError, Dialer};
 use super::frame::Frames;
 use super::hello::Purpose;
 use super::message::{PeerRequest, PeerResponse};
+use super::refusals::RefusalLog;
 use super::version::ProcessId;
 use super::{snapshots, unexpected_request};
 use crate::blocking::{LARGE_BYTES, poll_blocking_if};
@@ -61,6 +62,8 @@ pub(crate) struct PeerClients {
     silence_max: Duration,
     is_batch_waiting: IsBatchWaiting,
     unused: Arc<UnusedConnections>,
+    /// All clients share it, because openraft makes a new one for each vote.
+    refusals: Arc<RefusalLog>,
 }
 
 impl PeerClients {
@@ -69,7 +72,8 @@ impl PeerClients {
         silence_max: Duration,
         is_batch_waiting: IsBatchWaiting,
     ) -> PeerClients {
-        PeerClients { dialer, silence_max, is_batch_waiting, unused: Arc::default() }
+        let (unused, refusals) = Default::default();
+        PeerClients { dialer, silence_max, is_batch_waiting, unused, refusals }
     }
 
     fn client(&self, id: NodeId, peer: &Peer, purpose: Purpose) -> PeerClient {
@@ -77,7 +81,7 @@ impl PeerClients {
         PeerClient {
             target: Target { dialer, id, peer, purpose, silence_max: self.silence_max },
             connection: Connection::default(),
-            is_refused: false,
+            refusals: Arc::clone(&self.refusals),
             acknowledged: None,
             has_lost_entries: false,
             is_batch_waiting: Arc::clone(&self.is_batch_waiting),
@@ -114,8 +118,7 @@ impl RaftNetworkFactory<TypeConfig> for PeerClients {
 pub(crate) struct PeerClient {
     target: Target,
     connection: Connection,
-    /// Whether a warning was logged that the peer refuses this replica. The next success resets it.
-    is_refused: bool,
+    refusals: Arc<RefusalLog>,
     /// The last log entry that the peer has acknowledged to this client.
     acknowledged: Option<Index>,
     /// Whether a warning was logged that the peer lacks entries that it had acknowledged.
@@ -169,10 +172,7 @@ impl PeerClient {
     ) -> RpcResult<PeerResponse> {
         match answered {
             Ok(Ok(PeerResponse::Failed(why))) => Err(network_error(&io::Error::other(why))),
-            Ok(Ok(response)) => {
-                self.is_refused = false;
-                Ok(response)
-            }
+            Ok(Ok(response)) => Ok(response),
             Ok(Err(error)) => {
                 self.connection.close();
                 Err(self.classify(error))
@@ -184,15 +184,12 @@ impl PeerClient {
         }
     }
 
-    fn classify(&mut self, error: DialError) -> RpcError {
+    fn classify(&self, error: DialError) -> RpcError {
         match error {
             DialError::Io(io) if io.kind() == io::ErrorKind::InvalidData => network_error(&io),
             DialError::Io(io) => RPCError::Unreachable(Unreachable::new(&io)),
             DialError::Refused { .. } => {
-                if !self.is_refused {
-                    self.is_refused = true;
-                    tracing::warn!(peer = self.target.id, %error, "a peer refuses this replica");
-                }
+                self.refusals.warn_of_refusal_by(self.target.id, &error);
                 RPCError::Unreachable(Unreachable::new(&AnyError::error(error)))
             }
         }

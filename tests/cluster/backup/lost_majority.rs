@@ -59,10 +59,14 @@ async fn three_voters_are_back_within_a_minute_and_a_former_member_stays_out() {
     cluster.give_option(leader, "journal", cluster.path("former journal").display());
     cluster.launch(leader);
     cluster.until_logged(leader, "refused a replica's connection").await;
+    cluster.until_logged(leader, "a peer refuses this replica").await;
     assert_eq!(uuid(&cluster, leader).await, former);
     assert_eq!(cluster.get(leader, "/v1/kv/test/after?consistency=local").await.status, 404);
     let client = cluster.admin(left);
     until("the two others go on", || client.put_kv("test", "last", "v", None)).await;
+    let log = fs::read_to_string(cluster.log_path(leader)).expect("text");
+    let refusals = Vec::from_iter(log.lines().filter(|line| line.contains("a peer refuses this")));
+    assert!(refusals.iter().all(|line| line.contains("restored apart")), "{refusals:#?}");
 }
 
 #[tokio::test]
@@ -90,6 +94,7 @@ async fn nothing_is_changed_unless_everything_is_ready() {
     refused(&force, "still run: replica 3").await;
     cluster.kill(3);
     refused(&format!("{force} --wait-for-peers 0s"), "replica 2 does not answer").await;
+    refused(&format!("{force} --wait-for-peers 3s"), "waiting up to 3s: replica 2").await;
     refused("force-new-cluster --confirm 00000000-0000-0000-0000-000000000007", "add --confirm")
         .await;
     assert!(files_in(&cluster.data_dir(1)) == data);
