@@ -1,9 +1,11 @@
 //! The directory for the data and logs of a local cluster.
 
-use std::io;
+use std::fs;
 use std::path::{Path, PathBuf};
 
 use tempfile::TempDir;
+
+use crate::failure::{Failure, about_option};
 
 /// A directory that the user has named, or a temporary one that is removed when this is dropped.
 pub(crate) struct DataDir {
@@ -12,9 +14,10 @@ pub(crate) struct DataDir {
 }
 
 impl DataDir {
-    /// The name of a temporary directory begins with that of the `command`.
-    pub(crate) fn new(given: Option<&Path>, command: &str) -> io::Result<Self> {
+    /// Creates the directory if it is missing. The name of a temporary directory begins with that of the `command`.
+    pub(crate) fn new(given: Option<&Path>, command: &str) -> Result<Self, Failure> {
         if let Some(dir) = given {
+            fs::create_dir_all(dir).map_err(|why| about_option("data-dir", dir.display(), why))?;
             return Ok(Self { path: std::path::absolute(dir)?, temporary: None });
         }
         let dir = tempfile::Builder::new().prefix(&format!("signpost-{command}-")).tempdir()?;

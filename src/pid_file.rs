@@ -18,16 +18,22 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Writes this process's id into the file, which is locked until it is dropped.
 pub(crate) fn take(path: &Path) -> Result<File, Failure> {
-    let taken = || {
-        let mut file = OpenOptions::new().write(true).create(true).truncate(false).open(path)?;
-        flock(&file, FlockOperation::NonBlockingLockExclusive).map_err(|error| match error {
-            Errno::WOULDBLOCK => io::Error::other("the process in it is still running"),
-            other => other.into(),
-        })?;
-        file.set_len(0)?;
-        writeln!(file, "{}", std::process::id()).map(|()| file)
-    };
-    taken().map_err(|why| about_option("pid-file", path.display(), why))
+    let taken = take_if_free(path).and_then(|file| {
+        file.ok_or_else(|| io::Error::other("the process in it is still running"))
+    });
+    taken.map_err(|why| about_option("pid-file", path.display(), why))
+}
+
+/// Like [`take`]. `None` means that another process has the file.
+pub(crate) fn take_if_free(path: &Path) -> io::Result<Option<File>> {
+    let mut file = OpenOptions::new().write(true).create(true).truncate(false).open(path)?;
+    match flock(&file, FlockOperation::NonBlockingLockExclusive) {
+        Err(Errno::WOULDBLOCK) => return Ok(None),
+        locked => locked?,
+    }
+    file.set_len(0)?;
+    writeln!(file, "{}", std::process::id())?;
+    Ok(Some(file))
 }
 
 /// Stops the process that has the file, if one runs: SIGTERM, and SIGKILL after `grace`.

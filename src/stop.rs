@@ -1,4 +1,4 @@
-//! What stops a command: SIGTERM, Ctrl-C, or the end of the parent.
+//! What stops a command: SIGTERM, Ctrl-C, a closed terminal, or the end of the parent.
 
 use std::io::{self, Read as _};
 use std::pin::pin;
@@ -53,4 +53,27 @@ pub(crate) fn on_signals_or_stdin(on_stdin_close: bool) -> io::Result<Cancellati
         })?;
     }
     Ok(stop)
+}
+
+/// Like [`on_signals_or_stdin`], for a command that has a local cluster to clean up. Closing its terminal cancels the token
+/// too, unless the command was started with `nohup`.
+pub(crate) fn on_signals_or_hangup(on_stdin_close: bool) -> io::Result<CancellationToken> {
+    let stop = on_signals_or_stdin(on_stdin_close)?;
+    if is_hangup_fatal() {
+        let (mut hangup, stop) = (signal(SignalKind::hangup())?, stop.clone());
+        // It never counts as a second signal, because both the kernel and the shell send one.
+        tokio::spawn(async move {
+            hangup.recv().await;
+            stop.cancel();
+        });
+    }
+    Ok(stop)
+}
+
+/// Whether Linux says that this process does not ignore SIGHUP, which is the lowest bit of the mask.
+fn is_hangup_fatal() -> bool {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    mask.and_then(|mask| u128::from_str_radix(mask.trim(), 16).ok())
+        .is_some_and(|mask| mask & 1 == 0)
 }

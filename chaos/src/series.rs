@@ -6,12 +6,14 @@ use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
+use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use serde::{Deserialize, Serialize};
 use signpost_local::Error;
-use signpost_local::process::{remove_own_variables, shell_line};
+use signpost_local::process::{EXIT_WITH_PARENT, remove_own_variables, shell_line};
 use tokio::process::Command;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::checks::findings::Violation;
 use crate::judge::Judgement;
@@ -69,8 +71,8 @@ struct RunOutput {
     judgement: Judgement,
 }
 
-/// Makes all runs, and calls `told` with each as it ends. When the series is stopped, those that have not begun are
-/// left out.
+/// Makes all runs, and calls `told` with each as it ends. When the series is stopped, the current runs end early,
+/// and those that have not begun are left out.
 pub async fn run(
     planned: Vec<PlannedRun>,
     place: &SeriesSettings,
@@ -79,27 +81,34 @@ pub async fn run(
 ) -> Result<Vec<FinishedRun>, Error> {
     std::fs::create_dir_all(&place.dir)?;
     let begun = stream::iter(planned).take_while(|_| ready(!stop.is_cancelled()));
-    let finished = begun.map(|planned| one(planned, place)).buffered(place.at_once.max(1));
+    let finished = begun.map(|planned| one(planned, place, stop)).buffered(place.at_once.max(1));
     finished.inspect_ok(told).try_collect().await
 }
 
-async fn one(planned: PlannedRun, place: &SeriesSettings) -> Result<FinishedRun, Error> {
+async fn one(
+    planned: PlannedRun,
+    place: &SeriesSettings,
+    stop: &CancellationToken,
+) -> Result<FinishedRun, Error> {
     let PlannedRun { name, seed, words } = planned;
     let file = |end: &str| place.dir.join(format!("{name}-{seed}.{end}"));
     let (report, log) = (file("html"), file("log"));
     let mut command = Command::new(&place.program);
     command.arg("chaos").args(&words).args(["--seed", &seed.to_string(), "--output", "json"]);
-    command.arg("--report").arg(&report);
+    command.arg("--report").arg(&report).arg(EXIT_WITH_PARENT);
     if let Some(dir) = &place.data_dir {
         command.arg("--data-dir").arg(dir.join(format!("{name}-{seed}")));
     }
-    command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(File::create(&log)?);
+    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(File::create(&log)?);
     command.kill_on_drop(true);
     remove_own_variables(command.as_std_mut());
     let begun = Instant::now();
-    let child = command.spawn().map_err(|error| {
+    let mut child = command.spawn().map_err(|error| {
         Error::new(format!("{} could not be started: {error}", place.program.display()))
     })?;
+    // The run stops when its stdin is closed. A signal would be its second after Ctrl-C, and end it without a verdict.
+    let (stdin, stopped) = (child.stdin.take(), stop.clone().cancelled_owned());
+    let _stopping = AbortOnDropHandle::new(tokio::spawn(stopped.map(|()| drop(stdin))));
     // Not `output()`, which would take stderr away from the log.
     let output = child.wait_with_output().await?;
     let (command, judgement) = match serde_json::from_slice::<RunOutput>(&output.stdout) {

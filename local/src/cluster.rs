@@ -11,7 +11,7 @@ use std::process::{Command, ExitStatus};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{join_all, try_join_all};
 use parking_lot::Mutex;
 use signpost_client::types::ClusterStatus;
 use signpost_client::{Client, Options, ReadMode};
@@ -180,10 +180,9 @@ impl LocalCluster {
         for id in self.ids() {
             self.start_replica(id)?;
         }
-        for id in self.ids() {
-            self.until_ready(id, START_TIMEOUT).await?;
-        }
-        Ok(())
+        // A replica that has ended keeps the others from becoming ready, so all are watched at once.
+        let ready = self.ids().into_iter().map(|id| self.until_ready(id, START_TIMEOUT));
+        try_join_all(ready).await.map(drop)
     }
 
     /// Calls `look` with a process, if it was started and neither killed nor stopped since.
@@ -328,6 +327,21 @@ pub fn leader_of(statuses: &BTreeMap<u64, Option<ClusterStatus>>) -> Option<(u64
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ports::Ports;
+
+    #[tokio::test]
+    async fn a_start_fails_for_the_replica_that_has_ended_and_not_for_those_that_wait_for_it() {
+        let dir = tempfile::tempdir().expect("a directory of the test's own");
+        let cluster = LocalCluster::new(Path::new(""), dir.path(), CommandOptions::new());
+        let (cluster, mut ports) = (cluster.expect("its directories are made"), Ports::default());
+        for (id, script) in [(1, "exec sleep 1000"), (2, "exit 7")] {
+            let plan = ReplicaPlan::on_loopback(&mut ports).expect("free ports");
+            let launcher = ["sh", "-c", script].map(str::to_owned).to_vec();
+            cluster.plan_replica(id, ReplicaPlan { launcher, ..plan });
+        }
+        let error = cluster.start_replicas().await.expect_err("none is ready").to_string();
+        assert!(error.contains("namesrv-2: exit code 7"), "{error}");
+    }
 
     #[test]
     fn peers_are_told_who_bootstraps_and_who_joins_is_told_of_itself() {

@@ -16,7 +16,7 @@ use crate::log::{LogOutput, tail};
 pub const PLANTED: &str = "SIGNPOST_PLANTED";
 
 /// A child with this option ends when its stdin is closed, so it never outlives its parent.
-const EXIT_WITH_PARENT: &str = "--exit-on-stdin-close";
+pub const EXIT_WITH_PARENT: &str = "--exit-on-stdin-close";
 /// How long a launcher may outlive the program that it started.
 const LAUNCHER_GRACE: Duration = Duration::from_secs(10);
 /// How often a process is checked while waiting for its end or for its log.

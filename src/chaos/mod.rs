@@ -64,7 +64,7 @@ pub(crate) async fn run(options: &ChaosArgs, format: Format) -> Result<u8, Failu
         command.args(std::env::args_os().skip(1)).arg("--inside-namespaces");
         return Err(command.exec().into());
     }
-    let stop = stop::on_signals()?;
+    let stop = stop::on_signals_or_hangup(options.exit_on_stdin_close)?;
     let stopped = stop.clone();
     let _telling = AbortOnDropHandle::new(tokio::spawn(async move {
         stopped.cancelled().await;
@@ -77,7 +77,7 @@ pub(crate) async fn run(options: &ChaosArgs, format: Format) -> Result<u8, Failu
         let request = observe::ObserveRequest { urls, dialer, scenario, seed };
         let duration = request.scenario.duration();
         let made = with_progress(duration, async |live| observe(request, live, stop).await).await;
-        return finish(options, format, &judged(options, made?)?);
+        return finish(options, format, judged(options, made?));
     }
     let mut dir = DataDir::new(options.data_dir.as_deref(), "chaos")?;
     output::complain(format!("seed {seed}; data and logs in {}", dir.path.display()));
@@ -88,7 +88,7 @@ pub(crate) async fn run(options: &ChaosArgs, format: Format) -> Result<u8, Failu
         dir.keep();
         output::complain(format!("data, journals and logs are kept in {}", dir.path.display()));
     }
-    finish(options, format, &finished?)
+    finish(options, format, finished?)
 }
 
 /// Checks that a file can be written, so that no run is made in vain. It makes the directory if that is missing.
@@ -110,15 +110,16 @@ async fn break_one(
     if let Some(kind) = MessageRunKind::of(&request.scenario.faults) {
         let made = messages::run(kind, request, |fault| output::complain(fault), stop).await?;
         let judgement = messages::judge::judge(&made);
-        write_history(options, &made.history)?;
+        let unwritten = write_history(options, &made.history).err();
         let command = command_of(options, made.seed, &made.scenario);
         let page = report::messages(&made, &judgement, &command);
         let (seed, network) = (made.seed, made.network);
-        return Ok(Finished { seed, command, network, judgement, page, left_out: Vec::new() });
+        let left_out = Vec::new();
+        return Ok(Finished { seed, command, network, judgement, page, left_out, unwritten });
     }
     let duration = request.scenario.duration();
     let made = with_progress(duration, async |live| runner::run(request, live, stop).await).await;
-    judged(options, made?)
+    Ok(judged(options, made?))
 }
 
 /// Makes many runs, each in a process of its own, and one summary.
@@ -129,7 +130,7 @@ async fn run_series(options: &ChaosArgs, format: Format) -> Result<u8, Failure> 
     }
     // A run refuses a used directory, so each series gets a new one.
     let series = format!("series-{:08x}", uuid::Uuid::new_v4().as_fields().0);
-    let stop = stop::on_signals()?;
+    let stop = stop::on_signals_or_hangup(options.exit_on_stdin_close)?;
     let place = SeriesSettings {
         program: std::env::current_exe()?,
         dir: options.report.with_extension("runs"),
@@ -207,24 +208,27 @@ struct Finished {
     page: String,
     #[serde(skip)]
     left_out: Vec<(FaultKind, String)>,
+    /// Why the history was not written. That must not cost the verdict.
+    #[serde(skip)]
+    unwritten: Option<Failure>,
 }
 
 /// Judges a run of the name service.
-fn judged(options: &ChaosArgs, made: Run) -> Result<Finished, Failure> {
+fn judged(options: &ChaosArgs, made: Run) -> Finished {
     let judgement = judge(&made);
-    write_history(options, &made.evidence.operations)?;
+    let unwritten = write_history(options, &made.evidence.operations).err();
     let command = command_of(options, made.seed, &made.scenario);
     let page = report::page(&made, &judgement, &command);
     let Run { seed, network, left_out, .. } = made;
-    Ok(Finished { seed, command, network, judgement, page, left_out })
+    Finished { seed, command, network, judgement, page, left_out, unwritten }
 }
 
 /// Writes the report, and prints the verdict.
-fn finish(options: &ChaosArgs, format: Format, finished: &Finished) -> Result<u8, Failure> {
+fn finish(options: &ChaosArgs, format: Format, finished: Finished) -> Result<u8, Failure> {
     let written = std::fs::write(&options.report, &finished.page);
-    output::answer(format, finished, || for_people(finished, &options.report))?;
+    output::answer(format, &finished, || for_people(&finished, &options.report))?;
     written.map_err(|error| about(&options.report, error))?;
-    Ok(exit_code(finished.judgement.verdict))
+    finished.unwritten.map_or(Ok(exit_code(finished.judgement.verdict)), Err)
 }
 
 fn exit_code(verdict: Verdict) -> u8 {
@@ -242,12 +246,15 @@ fn in_words(verdict: Verdict) -> String {
 /// Writes what clients did and were told, if that is asked for.
 fn write_history(options: &ChaosArgs, history: &[impl Serialize]) -> Result<(), Failure> {
     let Some(path) = &options.history else { return Ok(()) };
-    let mut file = BufWriter::new(File::create(path).map_err(|error| about(path, error))?);
-    for operation in history {
-        serde_json::to_writer(&mut file, operation).map_err(Failure::failed)?;
-        file.write_all(b"\n")?;
-    }
-    Ok(file.flush()?)
+    let write = || {
+        let mut file = BufWriter::new(File::create(path)?);
+        for operation in history {
+            serde_json::to_writer(&mut file, operation)?;
+            file.write_all(b"\n")?;
+        }
+        file.flush()
+    };
+    write().map_err(|error| about(path, error))
 }
 
 fn for_people(finished: &Finished, report: &Path) -> String {

@@ -101,7 +101,7 @@ pub(crate) struct ChaosArgs {
     /// This process is a consumer of a run: the addresses of its name cluster, and its file of handled messages
     #[arg(long, hide = true, num_args = 2)]
     pub(crate) as_consumer: Vec<String>,
-    /// Such a consumer stops when stdin ends
+    /// Such a consumer, or a run of a series, stops when stdin ends
     #[arg(long, hide = true)]
     pub(crate) exit_on_stdin_close: bool,
 }

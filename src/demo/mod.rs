@@ -51,7 +51,7 @@ pub(crate) struct DemoArgs {
 
 pub(crate) async fn run(options: &DemoArgs) -> Result<u8, Failure> {
     let begun = Instant::now();
-    let stop = stop::on_signals()?;
+    let stop = stop::on_signals_or_hangup(false)?;
     let mut dir = DataDir::new(None, "demo")?;
     let plan = plan(options, &dir.path)?;
     output::line(

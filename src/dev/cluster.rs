@@ -1,8 +1,8 @@
 //! The processes of `dev` and `demo`: started in order, stopped together.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::time::Duration;
+use std::{fs, io};
 
 use futures_util::future::join_all;
 use signpost_client::types::{BrokerEntry, GroupMember};
@@ -39,15 +39,24 @@ pub(crate) struct DevCluster {
     pub(crate) client: Client,
     /// Whether no replica had data before.
     is_new: bool,
+    /// Keeps a second `dev` out of the directory. When that one ends, it would stop the processes in the pid files.
+    _pid_file: fs::File,
 }
 
 impl DevCluster {
     /// Prepares the directories; nothing runs yet. All replicas get the same admin token, so that
     /// it does not matter which one is asked.
     pub(crate) fn prepare(plan: Plan) -> Result<Self, Failure> {
-        plan.check_ports().map_err(Failure::failed)?;
         let in_dir =
             |error| Failure::failed(format!("data directory {}: {error}", plan.data_dir.display()));
+        let held = pid_file::take_if_free(&plan.pid_file_of("dev")).map_err(in_dir)?;
+        let is_used = || {
+            io::Error::other(
+                "another `signpost dev` runs in it: stop that one, or give another --data-dir",
+            )
+        };
+        let _pid_file = held.ok_or_else(is_used).map_err(in_dir)?;
+        plan.check_ports().map_err(Failure::failed)?;
         let program = std::env::current_exe()?;
         let local = LocalCluster::new(&program, &plan.data_dir, plan.options()).map_err(in_dir)?;
         for id in REPLICAS {
@@ -60,7 +69,7 @@ impl DevCluster {
             Some(files) => files.make(&plan.encrypted_replicas())?,
         };
         client.set_token(Some(token.secret().into()));
-        Ok(Self { plan, local, client, is_new })
+        Ok(Self { plan, local, client, is_new, _pid_file })
     }
 
     /// Finishes the upgrade of a new cluster; kept data may be of an earlier release. Enforces access control, if this
@@ -148,7 +157,7 @@ impl DevCluster {
 }
 
 /// Puts one admin token into every replica's data directory, before they create their own.
-fn share_token(local: &LocalCluster) -> std::io::Result<AdminToken> {
+fn share_token(local: &LocalCluster) -> io::Result<AdminToken> {
     let [first, others @ ..] = REPLICAS.map(|id| local.data_dir(id));
     fs::create_dir_all(&first)?;
     let token = admin_token(&first)?;

@@ -70,7 +70,7 @@ pub(crate) struct DevArgs {
 
 /// Runs the cluster until Ctrl-C.
 pub(crate) async fn run(options: &DevArgs) -> Result<u8, Failure> {
-    let stop = stop::on_signals()?;
+    let stop = stop::on_signals_or_hangup(false)?;
     let mut dir = DataDir::new(options.data_dir.as_deref(), "dev")?;
     let security = SecurityFiles::in_dir(&dir.path);
     let plan = Plan {

@@ -26,6 +26,7 @@ use signpost_testkit::assert_contains;
 use signpost_testkit::harness::{self, Failed, Trial};
 use signpost_testkit::needs::{self, Need};
 use signpost_testkit::random::number_from;
+use signpost_testkit::wait::until_seen;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
@@ -199,18 +200,27 @@ fn unusable_directories() -> Result<(), Failed> {
     Ok(())
 }
 
-/// SIGTERM ends a run early and with a report, also inside namespaces.
+/// SIGTERM ends a run early and with a report, also inside namespaces and in a series. A history that cannot be written
+/// does not cost the report.
 #[tokio::main(flavor = "current_thread")]
 async fn terminated() -> Result<(), Failed> {
     if needs::skipped(&[Need::Minutes, Need::Namespaces]) {
         return Ok(());
     }
-    let (dir, mut command) = (tempfile::tempdir()?, Command::new(program()));
-    command.args(["chaos", "--faults", "none", "--duration", "300s", "--data-dir", "data"]);
-    command.current_dir(&dir);
-    let mut run = Process::start("chaos", command, &dir.path().join("log"))?;
-    run.until_logged("data and logs in", Duration::from_secs(60)).await?;
-    run.stop(Duration::from_secs(120)).await;
-    assert!(dir.path().join("signpost-chaos.html").exists(), "{}", run.log_tail());
+    let in_series = ["signpost-chaos.runs/usual-1.log", "signpost-chaos.runs/usual-1.html"];
+    for (more, [log, report], said) in [
+        (["--history", "/dev/full"], ["log", "signpost-chaos.html"], "/dev/full: "),
+        (["--seeds", "1..=2"], in_series, "1 of 2"),
+    ] {
+        let (dir, mut command) = (tempfile::tempdir()?, Command::new(program()));
+        command.args(["chaos", "--faults", "none", "--duration", "300s", "--data-dir", "data"]);
+        command.args(more).current_dir(&dir);
+        let mut run = Process::start("chaos", command, &dir.path().join("log"))?;
+        let read = || tokio::fs::read_to_string(dir.path().join(log));
+        until_seen("the run has begun", read, |log| log.contains("data and logs in")).await;
+        run.stop(Duration::from_secs(120)).await;
+        assert!(dir.path().join(report).exists(), "{}", run.log_tail());
+        assert_contains(&run.log(), &[said]);
+    }
     Ok(())
 }

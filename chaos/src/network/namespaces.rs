@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicU16, Ordering};
 use futures_util::future::try_join_all;
 use signpost_local::Error;
 use signpost_local::plan::ReplicaPlan;
+use signpost_local::process::shell_line;
 use signpost_raft::machine::NodeId;
 use tokio::process::Command;
 use tokio::sync::Mutex;
@@ -173,14 +174,16 @@ async fn nft(node: NodeId, rules: String) -> Result<(), Error> {
 }
 
 async fn run(program: &str, arguments: impl IntoIterator<Item = &str>) -> Result<(), Error> {
+    let arguments = Vec::from_iter(arguments);
+    // Ctrl-C at the terminal is for this process, which still needs the program to finish the run.
     let mut command = Command::new(program);
-    let output = command.args(arguments).stdin(Stdio::null()).output().await;
+    let output = command.args(&arguments).stdin(Stdio::null()).process_group(0).output().await;
     let output = output.map_err(|error| Error::new(format!("{program}: {error}")))?;
     if output.status.success() {
         return Ok(());
     }
     let said = String::from_utf8_lossy(&output.stderr);
-    Err(Error::new(format!("{program} {:?}: {}", command.as_std().get_args(), said.trim())))
+    Err(Error::new(format!("{program} {}: {}", shell_line(arguments), said.trim())))
 }
 
 /// Puts a small file system of its own over a directory, to be filled up. It vanishes with the mount

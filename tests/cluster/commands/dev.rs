@@ -38,8 +38,14 @@ impl Site {
 
     /// Starts `dev`, and waits until it says what to try.
     pub(crate) async fn dev(&self, more: &[&str]) -> Process {
+        self.dev_with_env(&[], more).await
+    }
+
+    /// Like `dev`, but the program `env` starts it with these options.
+    async fn dev_with_env(&self, of_env: &[&str], more: &[&str]) -> Process {
         let (dir, offset) = (self.dir.path(), self.offset.to_string());
-        let mut command = Command::new(env!("CARGO_BIN_EXE_signpost"));
+        let mut command = Command::new("env");
+        command.args(of_env).arg(env!("CARGO_BIN_EXE_signpost"));
         command.args(["dev", "--port-offset", &offset]).args(more).env("TMPDIR", dir);
         let mut process = Process::start("dev", command, &dir.join(format!("dev-{offset}.log")));
         process.says("Ctrl-C stops everything").await;
@@ -98,6 +104,37 @@ async fn what_was_started_again_as_told_stops_with_it() {
     let left = std::fs::read_dir(site.dir.path()).expect("a directory").flatten();
     let left: Vec<_> = left.filter(|entry| entry.path().is_dir()).collect();
     assert!(left.is_empty(), "the temporary data is removed: {left:?}");
+}
+
+#[tokio::test]
+async fn a_second_one_in_the_same_directory_is_refused_and_leaves_the_first_alone() {
+    let site = Site::new().await;
+    let data = site.dir.path().join("kept").display().to_string();
+    let mut dev = site.dev(&["--data-dir", &data]).await;
+    let second = format!("dev --data-dir {data} --port-offset {}", free_offset());
+    signpost(&second, &[]).await.exits(1, &["another `signpost dev` runs in it"]);
+    site.signpost("brokers").await.exits(0, &["broker-a", "broker-b"]);
+    dev.stop().await;
+}
+
+/// `env` sets how SIGHUP is treated, whatever the tests have inherited.
+#[tokio::test]
+async fn a_closed_terminal_stops_it_in_order_unless_it_was_started_with_nohup() {
+    let mut site = Site::new().await;
+    for (option, goes_on) in [("--default-signal=HUP", false), ("--ignore-signal=HUP", true)] {
+        site.offset = free_offset();
+        let mut dev = site.dev_with_env(&[option], &[]).await;
+        let pid = Pid::from_raw(dev.pid().cast_signed()).expect("a process id");
+        kill_process(pid, Signal::HUP).expect("it runs");
+        if goes_on {
+            kill_process(pid_of(&dev.log(), "broker-a"), Signal::KILL).expect("it runs");
+            dev.says("SIGKILL").await;
+            assert!(!dev.log().contains("stopping …"), "{}", dev.log());
+            dev.terminate();
+        }
+        assert!(dev.ended().await.success());
+        dev.says("the temporary data is removed").await;
+    }
 }
 
 #[tokio::test]
