@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use signpost_remoting::body::json;
 use signpost_remoting::response;
+use smart_default::SmartDefault;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -46,15 +47,31 @@ pub(crate) struct OffsetTable {
     /// its reports are ignored.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     resets: BTreeMap<String, BTreeMap<i32, i64>>,
+    /// Queues whose group was told of a reset and has not pulled since. Its reports are still ignored, also after a restart
+    /// or a failover. They would undo the reset if the member then ended.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pauses: BTreeMap<String, BTreeMap<i32, Pause>>,
+}
+
+impl OffsetTable {
+    fn has_resets(&self) -> bool {
+        !self.resets.is_empty() || !self.pauses.is_empty()
+    }
+}
+
+/// Its end is not stored, so a pause that is read from the file or from a master begins anew.
+#[derive(Debug, SmartDefault, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+struct Pause {
+    #[serde(skip)]
+    #[default(Instant::now() + RESET_PAUSE_MAX)]
+    end: Instant,
 }
 
 #[derive(Debug, Default)]
 struct OffsetsState {
     table: OffsetTable,
     count: usize,
-    /// By key and queue, the deadlines of groups that were told of a reset and have not pulled since. Their reports are
-    /// still ignored, or a restart or a failover in that time would undo the reset.
-    paused: BTreeMap<(String, i32), Instant>,
     /// How often offsets were forgotten or reset.
     generation: u64,
     dirty: bool,
@@ -94,12 +111,26 @@ fn key(topic: &str, group: &str) -> String {
     format!("{topic}{SEPARATOR}{group}")
 }
 
+/// Removes a queue's entry, and its key with the last one.
+fn remove<T>(
+    table: &mut BTreeMap<String, BTreeMap<i32, T>>,
+    key: &str,
+    queue_id: i32,
+) -> Option<T> {
+    let queues = table.get_mut(key)?;
+    let removed = queues.remove(&queue_id);
+    if queues.is_empty() {
+        table.remove(key);
+    }
+    removed
+}
+
 impl Offsets {
     /// Reads the offsets, none if there is no file yet.
     pub(crate) fn open(path: PathBuf) -> io::Result<Self> {
         let table: OffsetTable = table_file::read_or_create(&path, "table of offsets")?;
         let count = table.offset_table.values().map(BTreeMap::len).sum();
-        let has_resets = AtomicBool::new(!table.resets.is_empty());
+        let has_resets = AtomicBool::new(table.has_resets());
         let state = Mutex::new(OffsetsState { table, count, ..OffsetsState::default() });
         Ok(Self { path, state, has_resets, awaited: Notify::new(), ended: Default::default() })
     }
@@ -136,13 +167,14 @@ impl Offsets {
         queue_id: i32,
         offset: i64,
     ) -> Result<(), Refused> {
-        let (queue, mut state) = ((key(topic, group), queue_id), self.state.lock());
-        if state.table.resets.get(&queue.0).is_some_and(|queues| queues.contains_key(&queue_id))
-            || state.paused.get(&queue).is_some_and(|deadline| Instant::now() < *deadline)
+        let (key, mut state) = (key(topic, group), self.state.lock());
+        let pause = state.table.pauses.get(&key).and_then(|queues| queues.get(&queue_id));
+        if state.table.resets.get(&key).is_some_and(|queues| queues.contains_key(&queue_id))
+            || pause.is_some_and(|pause| Instant::now() < pause.end)
         {
             return Ok(());
         }
-        state.set(queue.0, queue_id, offset)
+        state.set(key, queue_id, offset)
     }
 
     /// Resets a group to these offsets: its members learn of it at their next pulls. Source:
@@ -177,12 +209,8 @@ impl Offsets {
     pub(crate) fn take_reset(&self, group: &str, topic: &str, queue_id: i32) -> Option<i64> {
         let state = &mut *self.state.lock();
         let key = key(topic, group);
-        let queues = state.table.resets.get_mut(&key)?;
-        let offset = queues.remove(&queue_id)?;
-        if queues.is_empty() {
-            state.table.resets.remove(&key);
-        }
-        state.paused.insert((key, queue_id), Instant::now() + RESET_PAUSE_MAX);
+        let offset = remove(&mut state.table.resets, &key, queue_id)?;
+        state.table.pauses.entry(key).or_default().insert(queue_id, Pause::default());
         state.dirty = true;
         Some(offset)
     }
@@ -190,7 +218,8 @@ impl Offsets {
     /// Ends a group's pause after a reset. Any pull does that, because a program may choose another offset.
     pub(crate) fn note_pull(&self, group: &str, topic: &str, queue_id: i32) {
         if self.has_resets.load(Ordering::Acquire) {
-            self.state.lock().paused.remove(&(key(topic, group), queue_id));
+            let state = &mut *self.state.lock();
+            state.dirty |= remove(&mut state.table.pauses, &key(topic, group), queue_id).is_some();
         }
     }
 
@@ -212,7 +241,7 @@ impl Offsets {
         };
         state.table.offset_table.retain(|key, _| stays(key));
         state.table.resets.retain(|key, _| stays(key));
-        state.paused.retain(|(key, _), _| stays(key));
+        state.table.pauses.retain(|key, _| stays(key));
         state.count = state.table.offset_table.values().map(BTreeMap::len).sum();
         state.generation += 1;
         state.dirty = true;
@@ -236,10 +265,14 @@ impl Offsets {
     }
 
     fn clear_past_resets(&self) {
-        let (mut state, now) = (self.state.lock(), Instant::now());
-        state.paused.retain(|_, deadline| now < *deadline);
-        let has_resets = !state.table.resets.is_empty() || !state.paused.is_empty();
-        self.has_resets.store(has_resets, Ordering::Release);
+        let (state, now) = (&mut *self.state.lock(), Instant::now());
+        state.table.pauses.retain(|_, queues| {
+            let before = queues.len();
+            queues.retain(|_, pause| now < pause.end);
+            state.dirty |= queues.len() < before;
+            !queues.is_empty()
+        });
+        self.has_resets.store(state.table.has_resets(), Ordering::Release);
     }
 
     /// Writes the file if it is outdated, and returns the pause before the next write. Once [`Self::run`] has begun,
@@ -286,7 +319,7 @@ impl Offsets {
     pub(crate) fn replace(&self, table: OffsetTable, generation: u64) {
         let mut state = self.state.lock();
         if state.generation == generation && state.table != table {
-            self.has_resets.fetch_or(!table.resets.is_empty(), Ordering::Release);
+            self.has_resets.fetch_or(table.has_resets(), Ordering::Release);
             state.count = table.offset_table.values().map(BTreeMap::len).sum();
             (state.table, state.dirty) = (table, true);
         }
@@ -310,90 +343,4 @@ impl Offsets {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn a_reset_holds_until_it_is_told_also_over_a_restart() {
-        let directory = tempfile::tempdir().unwrap();
-        let path = directory.path().join("offsets.json");
-        let offsets = Arc::new(Offsets::open(path.clone()).unwrap());
-        let task = tokio::spawn(offsets.clone().run(CancellationToken::new()));
-        offsets.commit("g", "T", 0, 5).unwrap();
-        assert_eq!(offsets.take_reset("g", "T", 0), None);
-        let before = offsets.generation();
-        offsets.reset("g", "T", &BTreeMap::from([(0, 2), (1, 0)])).unwrap();
-        offsets.replace(OffsetTable::default(), before);
-        offsets.flushed().await.unwrap();
-        task.abort();
-        let offsets = Offsets::open(path).unwrap();
-        let slave = Offsets::open(directory.path().join("slave.json")).unwrap();
-        slave.replace(serde_json::from_slice(&offsets.to_json()).unwrap(), 0);
-        assert_eq!(slave.reset_of("g", "T", 0), Some(2), "the next master can tell it too");
-        offsets.commit("g", "T", 0, 6).unwrap();
-        offsets.commit("h", "T", 0, 6).unwrap();
-        assert_eq!((offsets.get("g", "T", 0), offsets.get("h", "T", 0)), (Some(2), Some(6)));
-        assert_eq!(offsets.take_reset("h", "T", 0), None);
-        assert_eq!(offsets.take_reset("g", "T", 0), Some(2));
-        assert_eq!(offsets.take_reset("g", "T", 0), None, "told once");
-        offsets.note_pull("g", "T", 0);
-        offsets.commit("g", "T", 0, 3).unwrap();
-        assert_eq!(offsets.get("g", "T", 0), Some(3));
-        offsets.forget(|topic, _| topic == "T");
-        assert_eq!(offsets.take_reset("g", "T", 1), None);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn after_a_reset_reports_count_again_when_the_group_pulls_is_forgotten_or_takes_long() {
-        let directory = tempfile::tempdir().unwrap();
-        let offsets = Offsets::open(directory.path().join("offsets.json")).unwrap();
-        let groups = ["pulls", "forgotten", "stays"];
-        let report = |offset| {
-            offsets.clear_past_resets();
-            groups.iter().for_each(|group| offsets.commit(group, "T", 0, offset).unwrap());
-            groups.map(|group| offsets.get(group, "T", 0).unwrap())
-        };
-        for group in groups {
-            offsets.reset(group, "T", &BTreeMap::from([(0, 2)])).unwrap();
-            offsets.take_reset(group, "T", 0).unwrap();
-        }
-        assert_eq!(report(7), [2, 2, 2]);
-        offsets.note_pull("pulls", "T", 0);
-        offsets.forget(|_, group| group == "forgotten");
-        offsets.note_pull("stays", "T", 1);
-        assert_eq!(report(8), [8, 8, 2]);
-        sleep(RESET_PAUSE_MAX).await;
-        assert_eq!(report(9), [9, 9, 9]);
-        assert!(!offsets.has_resets.load(Ordering::Acquire), "pulls need no lock again");
-    }
-
-    #[tokio::test]
-    async fn who_waits_is_told_that_it_failed_and_the_next_write_makes_up_for_it() {
-        let directory = tempfile::tempdir().unwrap();
-        let inner = directory.path();
-        let offsets = Arc::new(Offsets::open(inner.join("offsets.json")).unwrap());
-        std::fs::remove_dir_all(inner).unwrap();
-        let task = tokio::spawn(offsets.clone().run(CancellationToken::new()));
-        offsets.commit("g", "T", 0, 5).unwrap();
-        assert_eq!(offsets.flushed().await.unwrap_err().code, response::SERVICE_NOT_AVAILABLE);
-        std::fs::create_dir(inner).unwrap();
-        offsets.flushed().await.unwrap();
-        task.abort();
-        offsets.flushed().await.expect_err("nobody writes any more");
-        assert_eq!(Offsets::open(inner.join("offsets.json")).unwrap().get("g", "T", 0), Some(5));
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_full_table_takes_no_further_offset_and_is_written_with_pauses() {
-        let (directory, began) = (tempfile::tempdir().unwrap(), tokio::time::Instant::now());
-        let offsets = Arc::new(Offsets::open(directory.path().join("offsets.json")).unwrap());
-        (0..OFFSETS_MAX as i32).for_each(|queue_id| offsets.commit("g", "T", queue_id, 1).unwrap());
-        offsets.commit("h", "T", 0, 1).unwrap_err();
-        assert_eq!(offsets.of_group("h"), BTreeMap::new());
-        tokio::spawn(offsets.clone().run(CancellationToken::new()));
-        for waited_ms in [0, 100, 100] {
-            offsets.flushed().await.unwrap();
-            assert_eq!(began.elapsed().as_millis(), waited_ms);
-        }
-    }
-}
+mod tests;
