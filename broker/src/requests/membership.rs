@@ -21,6 +21,8 @@ use crate::service::Service;
 /// Largest body of a heartbeat, in bytes. The broker keeps its content for as long as the client is a member.
 const HEARTBEAT_BYTES_MAX: usize = 1024 * 1024;
 const CLIENT_ID_BYTES_MAX: usize = 1024;
+/// The limit of RocketMQ 4.9's clients.
+const PRODUCER_GROUP_BYTES_MAX: usize = 255;
 
 impl Service {
     /// HEART_BEAT (34). The groups' settings and retry topics are created before the answer is sent.
@@ -39,7 +41,7 @@ impl Service {
         // A refused group must not end the client's membership in its other groups.
         let mut answer = Ok(done());
         let mut accept = |result: Result<(), _>| result.map_err(|why| answer = Err(why)).is_ok();
-        beat.producer_data_set.retain(|data| accept(names::check_group(&data.group_name)));
+        beat.producer_data_set.retain(|data| accept(check_producer_group(&data.group_name)));
         for data in std::mem::take(&mut beat.consumer_data_set) {
             if accept(self.prepare_group(&data.group_name).await) {
                 beat.consumer_data_set.push(data);
@@ -143,6 +145,15 @@ impl Service {
         };
         Ok(done().with_body(pulled(&share)))
     }
+}
+
+/// Any characters will do, as with a stock broker: unlike a consumer group's name, it never becomes part of a topic's.
+fn check_producer_group(name: &str) -> Result<(), Refused> {
+    if name.len() > PRODUCER_GROUP_BYTES_MAX {
+        let text = format!("a producer group's name may have {PRODUCER_GROUP_BYTES_MAX} bytes");
+        return Err(Refused::system(text));
+    }
+    Ok(())
 }
 
 /// Limits the length of a client id, because the broker keeps a copy of it for each group and each lock.

@@ -155,6 +155,10 @@ impl Service {
                 let text = "the consumer's subscription not latest";
                 refused(response::SUBSCRIPTION_NOT_LATEST, text)
             }
+            Ok((subscription, _)) if subscription.names_no_tag() => {
+                let text = "the subscription names no tag: subscribe to * for all messages";
+                refused(response::SUBSCRIPTION_PARSE_FAILED, text)
+            }
             Ok((known, _)) => check_expression(known).map(|()| known.wanted_hashes().into()),
         }
     }

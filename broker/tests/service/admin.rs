@@ -82,7 +82,8 @@ async fn queues_groups_and_progress_are_shown_as_mqadmin_reads_them() {
     assert_eq!(offline.code, 206);
     assert_eq!(offline.remark.as_deref(), Some("the consumer group[other] not online"));
     assert_eq!(consumer.call(204, &[("producerGroup", "p")]).await.code, 1);
-    let beat = r#"{"clientID":"p1","producerDataSet":[{"groupName":"p"}]}"#;
+    let beat =
+        r#"{"clientID":"p1","producerDataSet":[{"groupName":"p"},{"groupName":"my.go-service"}]}"#;
     assert_eq!(producer.post(34, beat).await.code, 0);
     assert_contains(&consumer.show(204, &[("producerGroup", "p")]).await, &[r#""clientId":"p1""#]);
     let who = consumer.show(300, &[("topic", "T")]).await;

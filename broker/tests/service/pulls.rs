@@ -136,6 +136,10 @@ async fn refusals() {
     let newer = PullHeader { sub_version: 8, ..consumer.pull_header("T", 0, 0) };
     assert_eq!(consumer.pull_as(&newer).await.code, 25);
     assert_eq!(consumer.pull("BenchmarkTest", 0, 0).await.code, 24, "not subscribed");
+    let no_tag = r#"{"clientID":"c","consumerDataSet":[{"groupName":"g","subscriptionDataSet":[
+        {"topic":"T","subString":" || ","subVersion":8}]}]}"#;
+    assert_eq!(consumer.post(34, no_tag).await.code, 0);
+    assert_eq!(consumer.pull("T", 0, 0).await.code, 23, "it does not stand for all messages");
     assert_eq!(consumer.call(17, &topic_fields("W", "1", "2")).await.code, 0);
     consumer.subscribe(&[("T", "*"), ("W", "*")]).await;
     assert_eq!(consumer.pull("W", 0, 0).await.code, 16);

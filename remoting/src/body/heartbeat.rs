@@ -138,6 +138,13 @@ impl Subscription {
         self.expression_type.is_empty() || self.expression_type.eq_ignore_ascii_case(TAG)
     }
 
+    /// Whether the expression has only separators, as when a program has joined empty tags. The Go client accepts that.
+    pub fn names_no_tag(&self) -> bool {
+        self.code_set.is_empty()
+            && self.sub_string.contains("||")
+            && self.sub_string.split("||").all(|tag| tag.trim().is_empty())
+    }
+
     /// The hashes of the tags that the group wants. Empty means all messages. A message without a tag has the hash 0.
     /// Different tags may have the same hash, so the client compares the tags themselves.
     pub fn wanted_hashes(&self) -> &[i32] {
