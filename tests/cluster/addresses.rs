@@ -1,16 +1,18 @@
 //! Replicas and brokers come back with their disks at other addresses, or are replaced. The disk decides the
 //! identity of a process, and replicas, brokers and clients find each other again.
 
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
 use signpost_client::ReadMode;
 use signpost_client::types::ClusterStatus;
 use signpost_local::plan::Membership;
+use signpost_testkit::needs::{self, Need};
 use signpost_testkit::wait::{until, until_seen, until_true};
 
 use crate::support::brokers::{keep, register, renewed};
-use crate::support::cluster::{Cluster, Settings};
+use crate::support::cluster::{Cluster, Settings, share_machine};
 use crate::support::http;
 use crate::support::process::Process;
 use crate::support::program::signpost;
@@ -165,6 +167,37 @@ async fn a_killed_broker_comes_back_at_another_address_at_once() {
     let mut other = cluster.start_broker("broker-a", third, &[("data-dir", &disk)]);
     other.says("live-elsewhere").await;
     cluster.registered_at("broker-a", second).await;
+}
+
+/// The processes have a network namespace of their own. So the default ports are free, and the machine's setting stays.
+#[tokio::test]
+async fn listeners_on_every_ipv6_address_take_ipv4_although_the_system_says_otherwise() {
+    const SCRIPT: &str = r#"
+        ip link set lo up && echo 1 > /proc/sys/net/ipv6/bindv6only || exit
+        exec 3<&0
+        "$0" namesrv --node-id 1 --cluster-id c --peers 1=127.0.0.1:7876 --http-addr '[::]:8876' \
+            --data-dir names --exit-on-stdin-close <&3 &
+        "$0" broker --name a --namesrv 127.0.0.1:8876 --listen '[::]:10911' --data-dir a \
+            --disk-clean-above 1 --disk-refuse-above 1 --exit-on-stdin-close <&3 &
+        until "$0" produce t --count 1 --namesrv 127.0.0.1:8876; do sleep 0.1; done
+        echo "sent over IPv4"
+    "#;
+    if needs::skipped(&[Need::Namespaces]) || !Path::new("/proc/sys/net/ipv6").exists() {
+        return;
+    }
+    let (_machine, dir) = (share_machine().await, tempfile::tempdir().expect("a directory"));
+    let mut command = Command::new("unshare");
+    command.args([
+        "--user",
+        "--map-root-user",
+        "--net",
+        "sh",
+        "-c",
+        SCRIPT,
+        env!("CARGO_BIN_EXE_signpost"),
+    ]);
+    command.current_dir(&dir);
+    Process::start("script", command, &dir.path().join("log")).says("sent over IPv4").await;
 }
 
 /// Waits until each running replica has the current addresses of all running replicas, also in `/rocketmq/nsaddr`.
