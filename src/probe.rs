@@ -71,7 +71,7 @@ impl Prober {
         });
         let (reached, unreached): (Vec<_>, Vec<_>) =
             join_all(each).await.into_iter().partition_result();
-        // While one replica answers, it explains nothing that others are down.
+        // If one replica answers, the others are not the cause.
         if reached.is_empty() && !has_told {
             unreached
         } else {

@@ -59,7 +59,7 @@ impl OffsetTable {
     }
 }
 
-/// Its end is not stored, so a pause that is read from the file or from a master begins anew.
+/// The end of a pause is not stored, so one that is read from the file or from a master begins anew.
 #[derive(Debug, SmartDefault, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 struct Pause {

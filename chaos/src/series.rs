@@ -106,7 +106,7 @@ async fn one(
     let mut child = command.spawn().map_err(|error| {
         Error::new(format!("{} could not be started: {error}", place.program.display()))
     })?;
-    // The run stops when its stdin is closed. A signal would be its second after Ctrl-C, and end it without a verdict.
+    // The run stops when its stdin is closed. After Ctrl-C, a second signal would end it without a verdict.
     let (stdin, stopped) = (child.stdin.take(), stop.clone().cancelled_owned());
     let _stopping = AbortOnDropHandle::new(tokio::spawn(stopped.map(|()| drop(stdin))));
     // Not `output()`, which would take stderr away from the log.

@@ -11,10 +11,8 @@ use tokio::time::timeout;
 
 use super::Verdict;
 use crate::cli::Command;
-use crate::serve::broker;
-use crate::serve::ip_versions::{ClientsTry, mismatch};
 use crate::serve::namesrv::{self, HTTP_PORT, REMOTING_PORT};
-use crate::serve::replica_config::missed_listeners;
+use crate::serve::{broker, ip_versions, replica_config};
 use crate::units::{exact_duration, host_of, ip_of, is_every_address, is_loopback, port_of};
 
 /// How long a name may take to be resolved.
@@ -57,11 +55,14 @@ async fn of_replica(options: &namesrv::NamesrvArgs, found: &mut Verdict) {
     }
     let is_ipv4 = |address: &str| ip_of(host_of(address)).map(|ip| ip.is_ipv4());
     let uses_ipv6 = options.peers.iter().any(|peer| is_ipv4(&peer.address) == Some(false));
-    if uses_ipv6 && is_ipv4(&options.peer_addr) == Some(true) {
-        let text = "peer-addr: it takes no IPv6 connections, which the peers use: listen on [::]";
-        found.warnings.push(text.to_owned());
+    // Without the replica's number, its own entry in `peers` is not known.
+    if !is_known && uses_ipv6 && is_ipv4(&options.peer_addr) == Some(true) {
+        let advice = "listen on [::], with http-addr and remoting-addr too";
+        found.warnings.push(format!(
+            "peer-addr: it takes no IPv6 connections, which the peers use: {advice}"
+        ));
     }
-    found.warnings.extend(missed_listeners(options).await);
+    found.warnings.extend(ip_versions::warnings(replica_config::listeners(options)).await);
     let count = options.peers.len();
     if !options.join && count > 0 && count.is_multiple_of(2) {
         found.warnings.push(format!(
@@ -112,9 +113,7 @@ async fn of_broker(options: &broker::BrokerArgs, found: &mut Verdict) {
     if is_loopback(host_of(advertised)) && !replicas.iter().all(|to| is_loopback(host_of(to))) {
         found.warnings.push(format!("advertise: only this machine can reach {advertised}"));
     }
-    found
-        .warnings
-        .extend(mismatch("listen", &config.listen, advertised, ClientsTry::Ipv4First).await);
+    found.warnings.extend(ip_versions::warnings(ip_versions::of_broker(config)).await);
     let names = replicas.iter().map(|replica| ("namesrv", &**replica));
     unresolved(names.chain([("advertise", &**advertised)]).collect(), found).await;
 }

@@ -12,6 +12,7 @@ use super::cluster_access::ClusterAccess;
 use super::tls::TlsOptions;
 use crate::failure::Failure;
 use crate::probe::Prober;
+use crate::serve::certificates;
 use crate::{output, units};
 
 /// The replicas of `signpost dev`.
@@ -165,15 +166,12 @@ impl Target {
         Ok(Prober { dialer, token: self.access.token().unwrap_or_default(), timeout: self.timeout })
     }
 
-    /// After a failure, warns of what the error does not show: a certificate that does not count, or the port of RocketMQ's
+    /// After a failure, warns of what the error does not show: a certificate that is not valid now, or the port of RocketMQ's
     /// protocol instead of the HTTP port. `has_told` means that the command has already shown why its calls failed.
     pub(crate) async fn tell_likely_causes(&self, has_told: bool) {
-        if let Some(why) =
-            self.access.tls.load().ok().flatten().and_then(|keys| keys.client_problem())
-        {
-            output::complain(format!(
-                "signpost: replicas may take this command for anonymous, because {why}"
-            ));
+        let keys = self.access.tls.load().ok().flatten();
+        if let Some(why) = keys.and_then(|keys| certificates::out_of_date("this command", &keys)) {
+            output::complain(format!("signpost: {why}"));
         }
         let client = self.access.client(&self.replicas(), ClientOptions::default());
         let (Ok(client), Ok(prober)) = (client, self.prober()) else { return };

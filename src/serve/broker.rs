@@ -13,9 +13,8 @@ use tokio::net::lookup_host;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::ip_versions::{ClientsTry, mismatch};
 use super::readiness::tell_systemd;
-use super::{ServiceProcess, certificates, open_files, panicked};
+use super::{ServiceProcess, certificates, ip_versions, open_files, panicked};
 use crate::cli::cluster_access::{ClusterAccess, dialer};
 use crate::cli::tls::PortProtocol;
 use crate::failure::{Failure, OK};
@@ -81,12 +80,9 @@ pub(crate) async fn run(options: &BrokerArgs) -> Result<u8, Failure> {
     let [connections_max] =
         open_files::provide_for([("--connections-max", config.connections_max)], &mut background);
     let config = BrokerConfig { connections_max, ..config };
-    let (replicas, listen) = (config.namesrv.clone(), config.listen.clone());
-    let advertised = config.advertise.clone().unwrap_or_default();
+    background.spawn(ip_versions::warn(ip_versions::of_broker(&config)));
+    let replicas = config.namesrv.clone();
     background.spawn(async move {
-        if let Some(text) = mismatch("listen", &listen, &advertised, ClientsTry::Ipv4First).await {
-            tracing::warn!("{text}");
-        }
         for wrong in Prober::anonymous(dialer).problems(&replicas, true).await {
             tracing::warn!("namesrv: {wrong}");
         }

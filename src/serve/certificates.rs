@@ -53,6 +53,13 @@ pub(super) fn refused_by_peers(owner: &str, keys: &TlsKeys) -> Option<String> {
     Some(format!("replicas refuse the certificate of {owner}, because {why}: {advice}"))
 }
 
+/// A warning if a certificate of `owner` is not valid now.
+pub(crate) fn out_of_date(owner: &str, keys: &TlsKeys) -> Option<String> {
+    let now = SystemTime::now();
+    too_early(owner, keys.begins(), now)
+        .or_else(|| problem(owner, keys.ends().filter(|ends| *ends <= now), now))
+}
+
 /// A warning if a certificate expires within `NOTICE`, or has expired. `ends` is the earliest expiry.
 fn problem(owner: &str, ends: Option<SystemTime>, now: SystemTime) -> Option<String> {
     let ends = ends.filter(|ends| *ends <= now + NOTICE)?;

@@ -4,38 +4,88 @@
 use std::net::{IpAddr, Ipv6Addr};
 use std::time::Duration;
 
+use futures_util::future::join_all;
+use signpost_broker::BrokerConfig;
 use tokio::net::lookup_host;
 use tokio::time::timeout;
 
-use crate::units::{host_of, port_of};
+use crate::units::{host_of, is_every_address, port_of};
 
 /// How long a name may take to be resolved.
 const LOOKUP_PATIENCE: Duration = Duration::from_secs(3);
 
 /// Which addresses of a name the clients of a port try.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ClientsTry {
+pub(super) enum ClientsTry {
     /// All of them, as Signpost's programs and curl do.
     All,
     /// Only one, which is IPv4 if the name has such an address. RocketMQ's Java programs do so.
     Ipv4First,
 }
 
-/// A warning if clients that dial `advertised` miss the listener of this option. There is none if a name does not resolve.
-pub(crate) async fn mismatch(
-    option: &str,
-    listen: &str,
-    advertised: &str,
+/// A port of a service, and the address that its clients are told.
+pub(crate) struct Listener {
+    option: &'static str,
+    listen: String,
+    advertised: String,
     clients: ClientsTry,
-) -> Option<String> {
-    let (bound, dialled) = tokio::join!(resolve(listen), resolve(advertised));
-    // A listener binds only the first address of a name.
-    let bound = *bound?.first()?;
-    let missing = missing_version(bound, &dialled?, clients)?;
-    let (host, port) = (host_of(advertised), port_of(listen));
-    Some(format!(
-        "{option}: {bound} takes no {missing} connections, which clients make to {host}: listen on [::]:{port}"
-    ))
+}
+
+impl Listener {
+    pub(super) fn new(
+        option: &'static str,
+        listen: &str,
+        advertised: &str,
+        clients: ClientsTry,
+    ) -> Self {
+        Self { option, listen: listen.to_owned(), advertised: advertised.to_owned(), clients }
+    }
+
+    /// There is none if a name does not resolve.
+    async fn warning(self) -> Option<String> {
+        let (bound, dialled) = tokio::join!(resolve(&self.listen), resolve(&self.advertised));
+        // A listener binds only the first address of a name.
+        let bound = *bound?.first()?;
+        let missing = missing_version(bound, &dialled?, self.clients)?;
+        // A service that only this machine can reach must stay so.
+        let better = match (bound.is_loopback(), bound.is_ipv4()) {
+            (false, _) => "[::]",
+            (true, true) => "[::1]",
+            (true, false) => "127.0.0.1",
+        };
+        let (option, host, port) = (self.option, host_of(&self.advertised), port_of(&self.listen));
+        Some(format!(
+            "{option}: {bound} takes no {missing} connections, which clients make to {host}: listen on {better}:{port}"
+        ))
+    }
+}
+
+/// The listeners of a broker that their clients may miss.
+pub(crate) fn of_broker(config: &BrokerConfig) -> Vec<Listener> {
+    let advertised = config.advertise.as_ref().unwrap_or(&config.listen);
+    let for_slaves =
+        config.ha_listen_address().filter(|_| config.replicate.is_some()).and_then(|listen| {
+            // By default it is like `listen`, and a specific host may be advertised as it is.
+            let of_wildcard = config
+                .ha_listen
+                .as_ref()
+                .filter(|at| is_every_address(host_of(at)))
+                .and(Some(advertised));
+            let advertised = config.ha_advertise.as_ref().or(of_wildcard)?;
+            Some(Listener::new("ha-listen", &listen, advertised, ClientsTry::All))
+        });
+    let for_clients = Listener::new("listen", &config.listen, advertised, ClientsTry::Ipv4First);
+    [for_clients].into_iter().chain(for_slaves).collect()
+}
+
+/// A warning for each listener that its clients would miss.
+pub(crate) async fn warnings(listeners: Vec<Listener>) -> Vec<String> {
+    join_all(listeners.into_iter().map(Listener::warning)).await.into_iter().flatten().collect()
+}
+
+/// Logs the [`warnings`].
+pub(super) async fn warn(listeners: Vec<Listener>) {
+    warnings(listeners).await.iter().for_each(|text| tracing::warn!("{text}"));
 }
 
 async fn resolve(address: &str) -> Option<Vec<IpAddr>> {
@@ -58,6 +108,24 @@ fn missing_version(bound: IpAddr, dialled: &[IpAddr], clients: ClientsTry) -> Op
 mod tests {
     use super::ClientsTry::{All, Ipv4First};
     use super::*;
+
+    #[tokio::test]
+    async fn a_broker_is_warned_of_each_port_and_not_advised_to_leave_loopback() {
+        for (line, expected) in [
+            ("--listen [::]:1", &[][..]),
+            ("--listen 0.0.0.0:1", &["listen: 0.0.0.0 takes no IPv6"]),
+            ("--listen 127.0.0.1:1", &["listen on [::1]:1"]),
+            ("--listen [::]:1 --ha-listen 0.0.0.0:2", &["ha-listen: 0.0.0.0 takes no IPv6"]),
+            ("--listen [::]:1 --ha-listen 0.0.0.0:2 --ha-advertise 10.0.0.1:2", &[]),
+        ] {
+            let line = format!(
+                "--namesrv n:1 --name a --data-dir d --replicate sync --advertise [::1]:1 {line}"
+            );
+            let said = warnings(of_broker(&crate::cli::fixtures::parse(&line))).await;
+            let fits = said.iter().zip(expected).all(|(said, part)| said.contains(part));
+            assert!(fits && said.len() == expected.len(), "{line}: {said:?}");
+        }
+    }
 
     #[test]
     fn a_listener_must_take_a_version_that_its_clients_try() {

@@ -15,7 +15,7 @@
 //! | [`open_files`] | raises the limit on open files, and divides it among the listeners |
 
 pub(crate) mod broker;
-mod certificates;
+pub(crate) mod certificates;
 mod data_dir_watch;
 pub(crate) mod ip_versions;
 pub(crate) mod namesrv;

@@ -24,8 +24,8 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::readiness::tell_when_ready;
-use super::replica_config::{SecurityOptions, missed_listeners, node_config, raft_config};
-use super::{ServiceProcess, certificates, data_dir_watch, open_files, panicked};
+use super::replica_config::{SecurityOptions, listeners, node_config, raft_config};
+use super::{ServiceProcess, certificates, data_dir_watch, ip_versions, open_files, panicked};
 use crate::failure::{Failure, OK, about_option};
 use crate::units::{PeerEntry, host_of, is_loopback, parse_duration_range};
 use crate::{pid_file, stop};
@@ -157,8 +157,7 @@ pub(crate) async fn run(options: &NamesrvArgs) -> Result<u8, Failure> {
     let peers = bind("peer-addr", &options.peer_addr).await?;
     let clients = bind("http-addr", &options.http_addr).await?;
     let remoting = remoting_address(&options.remoting_addr).await?;
-    let warnings = missed_listeners(options);
-    background.spawn(async { warnings.await.iter().for_each(|text| tracing::warn!("{text}")) });
+    background.spawn(ip_versions::warn(listeners(options)));
 
     let (assembly, machine) = Assembly::new(node_config).map_err(Failure::usage)?;
     let disk = open_disk(options.data_dir.join(RAFT_DIR), options.disk_cache).await?;

@@ -10,7 +10,7 @@ use signpost_raft::config::Config as RaftConfig;
 use signpost_tls::{PortSecurity, TlsKeys};
 use uuid::Uuid;
 
-use super::ip_versions::{ClientsTry, mismatch};
+use super::ip_versions::{ClientsTry, Listener};
 use super::namesrv::NamesrvArgs;
 use crate::cli::tls::{PortProtocol, TlsOptions};
 use crate::secrets::SECRETS_KEY_FILE;
@@ -134,18 +134,23 @@ pub(super) fn raft_config(options: &NamesrvArgs) -> Result<RaftConfig, String> {
     config.validate().map(|()| config)
 }
 
-/// Warnings of the listeners that do not take the IP version of their advertised address.
-pub(crate) fn missed_listeners(options: &NamesrvArgs) -> impl Future<Output = Vec<String>> + use<> {
-    let (config, http, remoting) =
-        (raft_config(options), options.http_addr.clone(), options.remoting_addr.clone());
-    async move {
-        let Ok(config) = config else { return Vec::new() };
-        let (http, remoting) = tokio::join!(
-            mismatch("http-addr", &http, &config.http_advertise, ClientsTry::All),
-            mismatch("remoting-addr", &remoting, &config.remoting_advertise, ClientsTry::Ipv4First),
-        );
-        http.into_iter().chain(remoting).collect()
-    }
+/// The replica's ports with their advertised addresses. There are none if the options are refused.
+pub(crate) fn listeners(options: &NamesrvArgs) -> Vec<Listener> {
+    let Ok(config) = raft_config(options) else { return Vec::new() };
+    let mut listeners = vec![
+        Listener::new("http-addr", &options.http_addr, &config.http_advertise, ClientsTry::All),
+        Listener::new(
+            "remoting-addr",
+            &options.remoting_addr,
+            &config.remoting_advertise,
+            ClientsTry::Ipv4First,
+        ),
+    ];
+    let own = config.peers.get(&options.node_id);
+    listeners.extend(
+        own.map(|own| Listener::new("peer-addr", &options.peer_addr, own, ClientsTry::All)),
+    );
+    listeners
 }
 
 /// The address that is advertised for a listener. Nobody can dial a wildcard host or port 0, so they count as not given:

@@ -26,7 +26,7 @@ use signpost_testkit::assert_contains;
 use signpost_testkit::harness::{self, Failed, Trial};
 use signpost_testkit::needs::{self, Need};
 use signpost_testkit::random::number_from;
-use signpost_testkit::wait::until_seen;
+use signpost_testkit::wait::until_within;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
@@ -216,8 +216,11 @@ async fn terminated() -> Result<(), Failed> {
         command.args(["chaos", "--faults", "none", "--duration", "300s", "--data-dir", "data"]);
         command.args(more).current_dir(&dir);
         let mut run = Process::start("chaos", command, &dir.path().join("log"))?;
-        let read = || tokio::fs::read_to_string(dir.path().join(log));
-        until_seen("the run has begun", read, |log| log.contains("data and logs in")).await;
+        let has_begun = async || {
+            let log = tokio::fs::read_to_string(dir.path().join(log)).await.unwrap_or_default();
+            if log.contains("data and logs in") { Ok(()) } else { Err(log) }
+        };
+        until_within(Duration::from_secs(60), "the run has begun", has_begun).await;
         run.stop(Duration::from_secs(120)).await;
         assert!(dir.path().join(report).exists(), "{}", run.log_tail());
         assert_contains(&run.log(), &[said]);

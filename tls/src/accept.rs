@@ -162,10 +162,7 @@ impl<Io: AsyncRead + AsyncWrite + Unpin> AcceptedStream<Io> {
 
 impl Loaded {
     /// The names in a client's certificate, or why it has none that count.
-    pub(crate) fn names_of(
-        &self,
-        chain: Option<&[CertificateDer<'_>]>,
-    ) -> Result<Vec<String>, String> {
+    fn names_of(&self, chain: Option<&[CertificateDer<'_>]>) -> Result<Vec<String>, String> {
         let (Some(clients), Some([own, others @ ..])) = (&self.clients, chain) else {
             return Err("it has shown no certificate".to_owned());
         };

@@ -146,14 +146,6 @@ impl TlsKeys {
         verified.err().map(|error| format!("the trusted authorities do not accept it ({error})"))
     }
 
-    /// Why a server that trusts the same authorities would take this client for anonymous now. Without a certificate or
-    /// an authority it is `None`.
-    pub fn client_problem(&self) -> Option<String> {
-        let loaded = self.loaded();
-        let own = loaded.own.as_ref().filter(|_| loaded.clients.is_some())?;
-        loaded.names_of(Some(&own.cert)).err()
-    }
-
     pub(crate) fn loaded(&self) -> Arc<Loaded> {
         self.0.load_full()
     }

@@ -140,7 +140,7 @@ pub(crate) enum Refusal {
 fn other_cluster(ours: &Option<Uuid>) -> String {
     let Some(ours) = ours else { return "no cluster yet, and was not expected in yours".into() };
     format!(
-        "cluster {ours}, which was bootstrapped or restored apart from yours under the same name: one of the two data \
+        "cluster {ours}, which was bootstrapped or restored separately from yours under the same name: one of the two data \
          directories is not of this cluster"
     )
 }

@@ -108,7 +108,7 @@ impl Subscription {
     /// Makes a subscription from an expression: `*`, or tags with `||` between them.
     ///
     /// # Errors
-    /// The expression names no tag, which RocketMQ's `FilterAPI` refuses too, or too many.
+    /// The expression has only separators, or too many tags.
     pub fn of_tags(topic: &str, expression: &str) -> Result<Self, String> {
         let mut made = Self {
             topic: topic.to_owned(),
@@ -138,7 +138,7 @@ impl Subscription {
         self.expression_type.is_empty() || self.expression_type.eq_ignore_ascii_case(TAG)
     }
 
-    /// Whether the expression has only separators, as when a program has joined empty tags. The Go client accepts that.
+    /// Whether the expression has only separators, as when a program has joined empty tags. Stock clients send that.
     pub fn names_no_tag(&self) -> bool {
         self.code_set.is_empty()
             && self.sub_string.contains("||")

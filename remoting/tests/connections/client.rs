@@ -58,7 +58,9 @@ async fn nobody_listening_is_definite() {
 async fn a_link_local_address_is_dialled_over_the_interface_that_it_names() {
     let client = Client::new(ClientOptions::default());
     let error = client.invoke("[fe80::1%lo]:1", request(10, 0), SECOND).await.unwrap_err();
-    assert!(!error.to_string().contains("lookup"), "{error}");
+    let is_of_connect =
+        matches!(error.cause(), Cause::Connect(_)) && error.to_string().contains("os error");
+    assert!(is_of_connect, "{error}");
 }
 
 #[tokio::test(start_paused = true)]

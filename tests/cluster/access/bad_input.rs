@@ -131,7 +131,7 @@ async fn a_certificate_that_has_ended_proves_nothing_and_is_named() {
     until_seen("it proves nothing any more", refusal, is_named).await;
     let (replica, dir) = (cluster.http(1), certificates.dir(OPS));
     let list = format!("access list --namesrv https://{replica} --tls-dir {}", dir.display());
-    signpost(&list, &[]).await.exits(1, &["for anonymous, because its certificate", "expired"]);
+    signpost(&list, &[]).await.exits(1, &["of this command or of its authority has ended"]);
 
     let keys = TlsKeys::load(TlsFiles::in_dir(&certificates.dir(OPS))).expect("readable");
     let running = cluster.client_showing(keys.clone());

@@ -66,7 +66,7 @@ async fn three_voters_are_back_within_a_minute_and_a_former_member_stays_out() {
     until("the two others go on", || client.put_kv("test", "last", "v", None)).await;
     let log = fs::read_to_string(cluster.log_path(leader)).expect("text");
     let refusals = Vec::from_iter(log.lines().filter(|line| line.contains("a peer refuses this")));
-    assert!(refusals.iter().all(|line| line.contains("restored apart")), "{refusals:#?}");
+    assert!(refusals.iter().all(|line| line.contains("restored separately")), "{refusals:#?}");
 }
 
 #[tokio::test]

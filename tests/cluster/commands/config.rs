@@ -79,7 +79,8 @@ async fn everything_that_is_wrong_is_told_at_once_and_nothing_is_made() {
     let never = words.clone().chain(elsewhere).chain(["--heartbeat-interval=0ms"]);
     run(never, &[]).await.exits(64, &["heartbeat-interval: expected"]);
     let checked = run(words.clone().chain(elsewhere).chain(["--peers=1=[::1]:1"]), &[]).await;
-    checked.exits(0, &["peer-addr: it takes no IPv6 connections", "call replica 1 at port 1,"]);
+    checked
+        .exits(0, &["peer-addr: 127.0.0.1 takes no IPv6 connections", "call replica 1 at port 1,"]);
     checked
         .says(&["remoting-addr: 127.0.0.1 takes no IPv6 connections, which clients make to [::1]"]);
     let checked = run(words.chain(elsewhere).chain(["--lease-ttl=3s"]), &[]).await;
