@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
+use std::os::unix::process::ExitStatusExt as _;
 use std::path::Path;
 use std::process::Stdio;
 use std::sync::atomic::{AtomicU16, Ordering};
@@ -13,7 +14,7 @@ use std::sync::atomic::{AtomicU16, Ordering};
 use futures_util::future::try_join_all;
 use signpost_local::Error;
 use signpost_local::plan::ReplicaPlan;
-use signpost_local::process::shell_line;
+use signpost_local::process::{describe_exit, shell_line};
 use signpost_raft::machine::NodeId;
 use tokio::process::Command;
 use tokio::sync::Mutex;
@@ -177,13 +178,18 @@ async fn run(program: &str, arguments: impl IntoIterator<Item = &str>) -> Result
     let arguments = Vec::from_iter(arguments);
     // Ctrl-C at the terminal is for this process, which still needs the program to finish the run.
     let mut command = Command::new(program);
-    let output = command.args(&arguments).stdin(Stdio::null()).process_group(0).output().await;
+    let mut output = command.args(&arguments).stdin(Stdio::null()).process_group(0).output().await;
+    // The signal still hits a child that has not left the group yet. That one has not begun its work.
+    if output.as_ref().is_ok_and(|output| output.status.signal().is_some()) {
+        output = command.output().await;
+    }
     let output = output.map_err(|error| Error::new(format!("{program}: {error}")))?;
     if output.status.success() {
         return Ok(());
     }
     let said = String::from_utf8_lossy(&output.stderr);
-    Err(Error::new(format!("{program} {}: {}", shell_line(arguments), said.trim())))
+    let (arguments, end) = (shell_line(arguments), describe_exit(output.status));
+    Err(Error::new(format!("{program} {arguments}: {end}: {}", said.trim())))
 }
 
 /// Puts a small file system of its own over a directory, to be filled up. It vanishes with the mount
@@ -204,6 +210,16 @@ pub(crate) async fn remove_disk(at: &Path) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_program_that_a_signal_has_hit_runs_once_more() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let hit = dir.path().join("hit").display().to_string();
+        let once = r#"test -e "$0" || { touch "$0"; kill -KILL $$; }"#;
+        run("sh", ["-c", once, &hit]).await.expect("the second run succeeds");
+        let always = run("sh", ["-c", "kill -KILL $$"]).await.expect_err("there is no third");
+        assert!(always.to_string().contains("killed by signal 9"), "{always}");
+    }
 
     #[test]
     fn rules_are_made_for_the_receiving_end() {
