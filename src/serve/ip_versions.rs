@@ -41,7 +41,7 @@ impl Listener {
         Self { option, listen: listen.to_owned(), advertised: advertised.to_owned(), clients }
     }
 
-    /// There is none if a name does not resolve.
+    /// Says why clients would miss it. There is no warning if a name does not resolve.
     async fn warning(self) -> Option<String> {
         let (bound, dialled) = tokio::join!(resolve(&self.listen), resolve(&self.advertised));
         // A listener binds only the first address of a name.
@@ -63,19 +63,18 @@ impl Listener {
 /// The listeners of a broker that their clients may miss.
 pub(crate) fn of_broker(config: &BrokerConfig) -> Vec<Listener> {
     let advertised = config.advertise.as_ref().unwrap_or(&config.listen);
-    let for_slaves =
-        config.ha_listen_address().filter(|_| config.replicate.is_some()).and_then(|listen| {
-            // By default it is like `listen`, and a specific host may be advertised as it is.
-            let of_wildcard = config
-                .ha_listen
-                .as_ref()
-                .filter(|at| is_every_address(host_of(at)))
-                .and(Some(advertised));
-            let advertised = config.ha_advertise.as_ref().or(of_wildcard)?;
-            Some(Listener::new("ha-listen", &listen, advertised, ClientsTry::All))
-        });
-    let for_clients = Listener::new("listen", &config.listen, advertised, ClientsTry::Ipv4First);
-    [for_clients].into_iter().chain(for_slaves).collect()
+    let mut listeners =
+        vec![Listener::new("listen", &config.listen, advertised, ClientsTry::Ipv4First)];
+    let for_slaves = match (&config.ha_advertise, &config.ha_listen) {
+        (Some(own), _) => Some(own),
+        (None, Some(listen)) if is_every_address(host_of(listen)) => Some(advertised),
+        // The port has the host of `listen`, or a specific one that may be advertised as it is.
+        (None, _) => None,
+    };
+    if let (Some(advertised), Some(listen)) = (for_slaves, config.ha_listen_address()) {
+        listeners.push(Listener::new("ha-listen", &listen, advertised, ClientsTry::All));
+    }
+    listeners
 }
 
 /// A warning for each listener that its clients would miss.
