@@ -17,7 +17,8 @@ const TTL: Duration = Duration::from_secs(6);
 /// A killed broker that is gone within [`GONE_WITHIN`] has not waited for this lease.
 const EMBEDDED_TTL: Duration = Duration::from_secs(10);
 /// Long enough for the leader to ask about a closed connection, and for the replicas to tell each other of new ones.
-const QUIET: Duration = Duration::from_secs(2);
+/// They ask each other every second, and a busy machine may cost them one answer.
+const QUIET: Duration = Duration::from_secs(3);
 /// Longer than the whole test.
 const LONG: Duration = Duration::from_secs(600);
 

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use signpost_local::proxy::Proxy;
-use signpost_testkit::wait::PATIENCE;
+use signpost_testkit::wait::{PATIENCE, until_seen};
 use tokio::time::Instant;
 
 use crate::routes::{Brokers, Watch, of, shown};
@@ -24,6 +24,9 @@ const SCAN_INTERVAL: Duration = Duration::from_secs(1);
 const REPEAT: Duration = Duration::from_secs(10);
 /// The time allowed for one commit on a busy machine.
 const COMMIT_MAX: Duration = Duration::from_secs(1);
+/// The metric that counts the registrations which a replica has accepted on 9876.
+const REGISTRATIONS: &str =
+    r#"signpost_remoting_requests_total{request="REGISTER_BROKER",code="0"}"#;
 
 /// Elections are slow, because a new leader would give the frozen broker its full ttl again.
 fn settings() -> Settings {
@@ -40,8 +43,17 @@ async fn dead_brokers_leave_and_live_ones_stay() {
     let mut killed = Broker::prepare(&mut cluster, Version::Five, "killed", 0);
     let mut frozen = Broker::prepare(&mut cluster, Version::Four, "frozen", 0);
     let steady = Broker::prepare(&mut cluster, Version::Five, "steady", 0);
-    let mut steady = steady.with_name_servers(through_wire);
-    tokio::join!(killed.run(), frozen.run(), steady.run());
+    // While the wire is cut, its next registration waits for this timeout. The default, 24 s, is nearly the whole ttl.
+    let mut steady =
+        steady.with_name_servers(through_wire).with("registerBrokerTimeoutMills", 6_000);
+    // A 5.x broker's first registration goes only to the name servers that it has reached so far. If that were only the
+    // replica that is killed below, the others might not know of its connection yet.
+    killed.run().await;
+    for id in cluster.ids() {
+        let count = || cluster.metric(id, REGISTRATIONS);
+        until_seen("each replica accepts a registration", count, |count| *count > 0).await;
+    }
+    tokio::join!(frozen.run(), steady.run());
     for broker in [&killed, &frozen, &steady] {
         shown(&servers, &broker.name, &of([broker]), PATIENCE).await;
     }
