@@ -20,6 +20,10 @@ const LOGBACK: &str = r#"<configuration>
 </configuration>
 "#;
 
+/// Without this 5.x prints over 200 lines about its logging configuration, which bury the logs of a failed test.
+const NO_LOGBACK_STATUS: &str = "-Dlogback.statusListenerClass=\
+    org.apache.rocketmq.logging.ch.qos.logback.core.status.NopStatusListener";
+
 /// JVM options for a small, quick start rather than for peak speed, because many JVMs share two cores.
 const MODEST: [&str; 7] = [
     "-Xms32m",
@@ -57,6 +61,9 @@ pub(crate) async fn java(version: Version, home: &Path, memory: Memory, main: &s
         fs::write(conf.join(format!("logback_{program}.xml")), LOGBACK).expect("a file");
     }
     let mut command = Command::new("java");
+    if version == Version::Five {
+        command.arg(NO_LOGBACK_STATUS);
+    }
     command
         .args(MODEST)
         .arg(format!("-Xmx{}m", memory.heap_mib))
