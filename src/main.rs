@@ -16,6 +16,7 @@
 //! | [`chaos`] | faults and proof, by the crate `signpost-chaos` |
 //! | [`check`] | would a service start with this file? |
 //! | [`probe`] | one request to one replica |
+//! | [`lookup`] | resolves host names, with a time limit |
 //! | [`units`] | formats durations and times; parses ranges, peers and lists of addresses |
 //! | [`text`] | reads text files in UTF-8 or UTF-16; escapes text for the terminal |
 //! | [`key_file`] | signing keys in RocketMQ's files |
@@ -38,6 +39,7 @@ mod dev;
 mod failure;
 mod key_file;
 mod logging;
+mod lookup;
 mod migrate;
 mod new_file;
 mod output;

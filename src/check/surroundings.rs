@@ -3,20 +3,15 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::time::Duration;
 
 use rustix::fs::{Access, access};
-use tokio::net::lookup_host;
-use tokio::time::timeout;
 
 use super::Verdict;
 use crate::cli::Command;
+use crate::lookup;
 use crate::serve::namesrv::{self, HTTP_PORT, REMOTING_PORT};
 use crate::serve::{broker, ip_versions, replica_config};
-use crate::units::{exact_duration, host_of, ip_of, is_every_address, is_loopback, port_of};
-
-/// How long a name may take to be resolved.
-const LOOKUP_PATIENCE: Duration = Duration::from_secs(3);
+use crate::units::{exact_duration, host_of, is_every_address, is_loopback, port_of};
 
 /// Adds to the verdict what it finds for this service.
 pub(super) async fn look(command: &Command, found: &mut Verdict) {
@@ -53,15 +48,7 @@ async fn of_replica(options: &namesrv::NamesrvArgs, found: &mut Verdict) {
             ));
         }
     }
-    let is_ipv4 = |address: &str| ip_of(host_of(address)).map(|ip| ip.is_ipv4());
-    let uses_ipv6 = options.peers.iter().any(|peer| is_ipv4(&peer.address) == Some(false));
-    // Without the replica's number, its own entry in `peers` is not known.
-    if !is_known && uses_ipv6 && is_ipv4(&options.peer_addr) == Some(true) {
-        let advice = "listen on [::], with http-addr and remoting-addr too";
-        found.warnings.push(format!(
-            "peer-addr: it takes no IPv6 connections, which the peers use: {advice}"
-        ));
-    }
+    // If the replica's number is left open, the last entry of `peers` stands for its own.
     found.warnings.extend(ip_versions::warnings(replica_config::listeners(options)).await);
     let count = options.peers.len();
     if !options.join && count > 0 && count.is_multiple_of(2) {
@@ -138,11 +125,7 @@ fn overlap(one: &str, other: &str) -> bool {
 /// Looks up the hosts of addresses, all at once.
 async fn unresolved<'a>(addresses: BTreeSet<(&'a str, &'a str)>, found: &mut Verdict) {
     let look = |(option, address): (&'a str, &'a str)| async move {
-        let why = match timeout(LOOKUP_PATIENCE, lookup_host(address.to_owned())).await {
-            Ok(Ok(_)) => return None,
-            Ok(Err(error)) => error.to_string(),
-            Err(_) => "no answer in time".to_owned(),
-        };
+        let why = lookup::sockets_of(address).await.err()?;
         Some(format!("{option}: {} cannot be resolved here and now: {why}", host_of(address)))
     };
     let looked = futures_util::future::join_all(addresses.into_iter().map(look)).await;

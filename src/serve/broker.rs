@@ -2,16 +2,13 @@
 
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::sync::Arc;
-use std::time::Duration;
 
 use clap::Args;
 use signpost_broker::store::StoreError;
 use signpost_broker::{Broker, BrokerConfig, DataDirError, Exit, StartError};
 use signpost_client::{Client, Dial, Options as ClientOptions};
 use signpost_tls::{PortSecurity, TlsKeys};
-use tokio::net::lookup_host;
 use tokio::task::JoinSet;
-use tokio::time::timeout;
 
 use super::readiness::tell_systemd;
 use super::{ServiceProcess, certificates, ip_versions, open_files, panicked};
@@ -20,10 +17,7 @@ use crate::cli::tls::PortProtocol;
 use crate::failure::{Failure, OK};
 use crate::probe::Prober;
 use crate::units::{host_of, ip_of, is_every_address, listed, port_of};
-use crate::{pid_file, stop};
-
-/// How long a name replica's host may take to be resolved.
-const LOOKUP_PATIENCE: Duration = Duration::from_secs(2);
+use crate::{lookup, pid_file, stop};
 
 /// Runs an embedded broker, which registers itself once and renews its lease
 ///
@@ -159,8 +153,8 @@ pub(crate) async fn prepare(options: &BrokerArgs) -> Result<Prepared, Failure> {
 /// take, too. With `is_ipv4` the broker listens only on IPv4 addresses. Connecting a datagram socket sends nothing.
 async fn own_host(replicas: &[String], is_ipv4: bool) -> Option<IpAddr> {
     for replica in replicas {
-        if let Ok(Ok(mut found)) = timeout(LOOKUP_PATIENCE, lookup_host(replica)).await
-            && let Some(there) = found.find(|there| there.is_ipv4() || !is_ipv4)
+        if let Ok(found) = lookup::sockets_of(replica).await
+            && let Some(there) = found.into_iter().find(|there| there.is_ipv4() || !is_ipv4)
             && let Ok(socket) =
                 UdpSocket::bind(if there.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" })
             && let Ok(own) = socket.connect(there).and_then(|()| socket.local_addr())

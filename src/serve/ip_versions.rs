@@ -2,17 +2,12 @@
 //! refuses their connections.
 
 use std::net::{IpAddr, Ipv6Addr};
-use std::time::Duration;
 
 use futures_util::future::join_all;
 use signpost_broker::BrokerConfig;
-use tokio::net::lookup_host;
-use tokio::time::timeout;
 
+use crate::lookup;
 use crate::units::{host_of, is_every_address, port_of};
-
-/// How long a name may take to be resolved.
-const LOOKUP_PATIENCE: Duration = Duration::from_secs(3);
 
 /// Which addresses of a name the clients of a port try.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -88,8 +83,8 @@ pub(super) async fn warn(listeners: Vec<Listener>) {
 }
 
 async fn resolve(address: &str) -> Option<Vec<IpAddr>> {
-    let found = timeout(LOOKUP_PATIENCE, lookup_host(address)).await.ok()?.ok()?;
-    Some(found.map(|socket| socket.ip().to_canonical()).collect())
+    let found = lookup::sockets_of(address).await.ok()?;
+    Some(found.iter().map(|socket| socket.ip().to_canonical()).collect())
 }
 
 fn missing_version(bound: IpAddr, dialled: &[IpAddr], clients: ClientsTry) -> Option<&'static str> {

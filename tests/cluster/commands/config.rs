@@ -113,6 +113,9 @@ async fn what_is_left_open_hides_no_mistake_and_makes_none() {
         ended.exits(64, &[said]);
         assert!(!ended.stdout.contains("required argument"), "{ended:?}");
     }
+    let text = "[namesrv]\ncluster-id = \"c\"\npeers = \"1=[::1]:7876\"\n";
+    let ended = run(["config", "check", &written(&dir, text)], &[]).await;
+    assert_eq!(ended.stdout.matches("doubtful: peer-addr: ").count(), 1, "{ended:?}");
 }
 
 #[tokio::test]
