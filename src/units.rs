@@ -90,7 +90,7 @@ impl FromStr for PeerEntry {
 pub(crate) fn peers_by_id(entries: &[PeerEntry]) -> Result<BTreeMap<u64, String>, String> {
     let mut peers: BTreeMap<u64, String> = BTreeMap::new();
     for PeerEntry { id, address } in entries {
-        if let Some((other, _)) = peers.iter().find(|(_, known)| *known == address) {
+        if let Some((other, _)) = peers.iter().find(|(_, known)| is_same_address(known, address)) {
             return Err(format!("peers: {address} is given for both {other} and {id}"));
         }
         if peers.insert(*id, address.clone()).is_some() {
@@ -98,6 +98,16 @@ pub(crate) fn peers_by_id(entries: &[PeerEntry]) -> Result<BTreeMap<u64, String>
         }
     }
     Ok(peers)
+}
+
+/// Whether these are two spellings of one `host:port`. Names are not resolved.
+fn is_same_address(one: &str, other: &str) -> bool {
+    let plain = |address: &str| {
+        let host = host_of(address);
+        let ip = ip_of(host).map(|ip| ip.to_canonical());
+        (ip.ok_or_else(|| host.to_ascii_lowercase()), port_of(address).parse::<u16>())
+    };
+    plain(one) == plain(other)
 }
 
 #[cfg(test)]
@@ -165,7 +175,16 @@ mod tests {
         for text in ["", "1", "a:1", "0=a:1", "1=a", "1=:1", "1=a:70000", "x=a:1", "1=http://a:1"] {
             assert!(text.parse::<PeerEntry>().is_err(), "{text:?} must be refused");
         }
-        assert!(read("1=a:1,1=b:1").is_err() && read("1=a:1,2=a:1").is_err());
+        assert!(read("1=a:1,1=b:1").is_err() && read("1=a:1,2=a:2,3=b:1").is_ok());
+        for (one, same) in [
+            ("a:1", "a:1"),
+            ("a:1", "A:01"),
+            ("[fd00::1]:1", "[FD00:0::1]:1"),
+            ("10.0.0.1:1", "[::ffff:10.0.0.1]:1"),
+        ] {
+            let error = read(&format!("1={one},2={same}")).expect_err(same);
+            assert!(error.contains("given for both 1 and 2"), "{error}");
+        }
     }
 
     #[test]
