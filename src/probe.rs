@@ -52,7 +52,7 @@ impl Prober {
             // RocketMQ's protocol answers HTTP too, and names the right port.
             match self.get(replica, "/livez", PROTOCOL_PATIENCE).await {
                 Ok(answered) if answered.status != 200 && !has_told => {
-                    Ok(Some(format!("{replica} answers {}", answered.text())))
+                    Ok(Some(format!("{replica} answers: {}", answered.text())))
                 }
                 Ok(_) => Ok(None),
                 Err(_) if speaks_rocketmq(replica).await => {

@@ -86,7 +86,8 @@ impl Denial {
             Self::Role { needs, .. } if *identity == Identity::Anonymous => format!(
                 "{call} needs the role {needs}, and nothing has proved who asks for it; use a signing key, a token \
                  or a client certificate of a credential (`signpost access`); one that is unknown or revoked \
-                 proves nothing, nor does a certificate that has expired or is not valid yet"
+                 proves nothing, nor does a certificate that has expired, is not valid yet, or is not from the \
+                 authority that the replicas trust"
             ),
             Self::Role { has, needs } => {
                 format!("{identity} has the role {has}, and {call} needs the role {needs}")
