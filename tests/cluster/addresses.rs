@@ -200,6 +200,17 @@ async fn listeners_on_every_ipv6_address_take_ipv4_although_the_system_says_othe
     Process::start("script", command, &dir.path().join("log")).says("sent over IPv4").await;
 }
 
+#[tokio::test]
+async fn services_log_at_their_start_that_a_listener_has_the_wrong_ip_version() {
+    let settings = Settings::single().option("remoting-advertise", "[::1]:1");
+    let mut cluster = Cluster::start(settings.allow("takes no IPv6")).await;
+    cluster.until_logged(1, "remoting-addr: 127.0.0.1 takes no IPv6 connections").await;
+    let address = cluster.port();
+    let advertised = format!("[::1]:{}", address.port());
+    let mut broker = cluster.start_broker("broker-a", address, &[("advertise", &advertised)]);
+    broker.says("listen: 127.0.0.1 takes no IPv6 connections").await;
+}
+
 /// Waits until each running replica has the current addresses of all running replicas, also in `/rocketmq/nsaddr`.
 async fn know_each_other(cluster: &Cluster) {
     let of = |id| [cluster.peer(id), cluster.http(id), cluster.remoting(id)];

@@ -221,6 +221,14 @@ mod tests {
         assert!(always.to_string().contains("killed by signal 9"), "{always}");
     }
 
+    #[tokio::test]
+    async fn a_program_runs_in_a_process_group_of_its_own() {
+        // Signal 0 only asks whether a group with the shell's own id exists.
+        run("sh", ["-c", "kill -s 0 -- -$$"])
+            .await
+            .expect("Ctrl-C at the terminal does not reach it");
+    }
+
     #[test]
     fn rules_are_made_for_the_receiving_end() {
         let troubles = Troubles::from([

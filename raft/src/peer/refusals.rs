@@ -72,3 +72,21 @@ impl RefusalLog {
         true
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn each_refusal_is_logged_once_in_a_while_and_only_so_many_are_remembered() {
+        let log = RefusalLog::default();
+        let due =
+            |peers: std::ops::Range<u64>| peers.filter(|id| log.is_due(Refused::By(*id))).count();
+        assert_eq!([due(0..1), due(0..1), due(0..2)], [1, 0, 1]);
+        assert_eq!(due(0..1_000), REFUSED_MAX - 2);
+        tokio::time::advance(SILENCE - Duration::from_millis(1)).await;
+        assert_eq!(due(0..1_000), 0);
+        tokio::time::advance(Duration::from_millis(1)).await;
+        assert_eq!(due(0..2), 2);
+    }
+}
