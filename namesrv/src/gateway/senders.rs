@@ -14,7 +14,7 @@ use signpost_remoting::{Connection, RemotingCommand, request as code};
 use super::Shared;
 use crate::access::{AccessMode, AccessTable, Identity, Need};
 use crate::errors::ServiceError;
-use crate::service::AdmittedCaller;
+use crate::service::{AdmittedCaller, Doubt};
 
 /// Whoever has sent a request.
 struct Sender {
@@ -23,18 +23,6 @@ struct Sender {
     call: Cow<'static, str>,
     /// Why the signature does not prove the identity.
     doubt: Option<Doubt>,
-}
-
-/// Why a signature does not prove who has sent a request.
-enum Doubt {
-    /// No credential has its AccessKey. This is nothing unusual: clients sign for their brokers.
-    UnknownKey,
-    /// It was made with another SecretKey.
-    Wrong,
-    /// Whoever has seen a signed request in plain text can send it again, even as another one.
-    PlainText,
-    /// This replica cannot check it.
-    Unchecked(ServiceError),
 }
 
 impl Shared {
@@ -67,8 +55,7 @@ impl Shared {
         }
         let sender = self.sender_of(connection, request, &Need::Read);
         let (need, host) = (sender.need(&Need::Read), Some(host_of(connection)));
-        let checked = self.service.access.check(&sender.identity, need, host, &sender.call);
-        checked.map_err(|error| sender.explain(error))
+        self.service.access.check(&sender.identity, need, host, &sender.call, sender.doubt.as_ref())
     }
 
     /// Admits the sender of a request that changes something, or renews a lease. The sender is identified in open mode
@@ -83,10 +70,8 @@ impl Shared {
         need: &Need<'_>,
     ) -> Result<AdmittedCaller, ServiceError> {
         let sender = self.sender_of(connection, request, need);
-        let (identity, call) = (sender.identity.clone(), sender.call.clone());
-        let host = Some(host_of(connection));
-        let admitted = self.service.admit(identity, sender.need(need), host, call);
-        admitted.map_err(|error| sender.explain(error))
+        let (need, host) = (sender.need(need), Some(host_of(connection)));
+        self.service.admit(sender.identity, need, host, sender.call, sender.doubt.as_ref())
     }
 
     /// Whether the rules allow a request, whatever the mode. Nothing is counted or logged.
@@ -121,7 +106,8 @@ impl Shared {
         {
             return Sender { identity, call: call.into(), doubt: None };
         }
-        let call = doubt.as_ref().map_or(call.into(), |doubt| doubt.name(call, request));
+        let access_key = access_key_of(request).unwrap_or_default();
+        let call = doubt.as_ref().map_or(call.into(), |doubt| doubt.name(call, access_key));
         Sender { identity: Identity::Anonymous, call, doubt }
     }
 
@@ -172,42 +158,6 @@ impl Sender {
             Some(Doubt::Wrong) => &Need::Admin,
             _ => need,
         }
-    }
-
-    /// What a sender is told whose call is refused.
-    fn explain(self, error: ServiceError) -> ServiceError {
-        let ServiceError::Denied { why, is_known } = error else { return error };
-        let why = match self.doubt {
-            None => why,
-            Some(Doubt::Unchecked(error)) => return error,
-            Some(Doubt::UnknownKey) => {
-                format!("{why}; no credential has the AccessKey with which it is signed")
-            }
-            Some(Doubt::PlainText) => format!(
-                "{why}; a signature proves this only over TLS, or from --trusted-networks: whoever has seen it in \
-                 plain text can send it again"
-            ),
-            Some(Doubt::Wrong) => format!(
-                "{}: its credential has another SecretKey; correct that of the client, or let it sign nothing",
-                self.call
-            ),
-        };
-        ServiceError::Denied { why, is_known }
-    }
-}
-
-impl Doubt {
-    /// The name of a call whose sender is in doubt. Operators see it in the list of refused calls. An unknown AccessKey
-    /// is left out: anybody could fill that list with them.
-    fn name(&self, call: &'static str, request: &RemotingCommand) -> Cow<'static, str> {
-        let doubt = match self {
-            Self::UnknownKey => return call.into(),
-            Self::Wrong => "wrong signature",
-            Self::PlainText => "signature in plain text",
-            Self::Unchecked(_) => "signature not checked",
-        };
-        let access_key = access_key_of(request).unwrap_or_default();
-        format!("{call} ({doubt} of AccessKey {access_key})").into()
     }
 }
 

@@ -252,7 +252,7 @@ impl RequestSender for () {
             return Ok(());
         }
         let identity = identity(head.api, head.headers, head.connection);
-        access.check(&identity, need, head.connection.host(), &head.call())
+        access.check(&identity, need, head.connection.host(), &head.call(), None)
     }
 }
 
@@ -260,7 +260,7 @@ impl RequestSender for () {
 impl RequestSender for AdmittedCaller {
     fn admit(head: &RequestHead<'_>, need: &Need<'_>) -> Checked<Self> {
         let identity = identity(head.api, head.headers, head.connection);
-        head.api.service.admit(identity, need, head.connection.host(), head.call())
+        head.api.service.admit(identity, need, head.connection.host(), head.call(), None)
     }
 }
 

@@ -12,7 +12,7 @@ use signpost_remoting::SigningKey;
 use tokio::time::Instant;
 
 use super::signing_secrets::SigningSecrets;
-use super::{AdmittedCaller, NameService};
+use super::{AdmittedCaller, Doubt, NameService};
 use crate::access::{
     AccessMode, Caller, Denial, Identity, Need, RefusedCalls, SecretsKey, token_hash,
 };
@@ -39,6 +39,7 @@ type Signer = (Identity, Arc<SigningKey>);
 impl NameService {
     /// Admits a caller, after checking in this replica's tables that it has the rights in `need`. `address` is the
     /// caller's host. `call` is for logs and refusals, for example `PUT /v1/topics/{topic}` or `REGISTER_BROKER`.
+    /// `doubt` says why the request's signature does not count, if it has one that does not.
     ///
     /// Reads that this replica answers itself need no admitted caller: for them there is
     /// [`AccessControl::check`].
@@ -51,9 +52,10 @@ impl NameService {
         need: &Need<'_>,
         address: Option<IpAddr>,
         call: impl Into<Cow<'static, str>>,
+        doubt: Option<&Doubt>,
     ) -> Result<AdmittedCaller, ServiceError> {
         let call = call.into();
-        self.access.check(&identity, need, address, &call)?;
+        self.access.check(&identity, need, address, &call, doubt)?;
         let role = self.published.peek().tables.access().role_of(&identity);
         let caller = Arc::new(Caller { identity, role, address, call });
         Ok(AdmittedCaller { service: Arc::clone(self), caller })
@@ -102,6 +104,7 @@ impl AccessControl {
         need: &Need<'_>,
         address: Option<IpAddr>,
         call: &str,
+        doubt: Option<&Doubt>,
     ) -> Result<(), ServiceError> {
         let (denial, is_enforced) = {
             let view = self.published.peek();
@@ -114,21 +117,34 @@ impl AccessControl {
                 Err(denial) => (denial, table.enforces(need)),
             }
         };
+        let why = || {
+            let why = denial.explain(identity, call);
+            doubt.map(|doubt| doubt.explain(call, &why)).unwrap_or(why)
+        };
         let counter = if is_enforced { &self.denied } else { &self.observed };
         counter.fetch_add(1, Ordering::Relaxed);
         if self.log_limit.allows() {
             let address = address.map(tracing::field::display);
             let verdict =
                 if is_enforced { "was refused" } else { "would be refused, if this were enforced" };
-            tracing::info!(address, why = denial.explain(identity, call), "a call {verdict}");
+            tracing::info!(address, why = why(), "a call {verdict}");
         }
         // This list shows which calls would fail once the rules are enforced. `AdminAlways` is enforced already.
         if *need != Need::AdminAlways {
             let key = (identity.clone(), address, call.to_owned());
-            let mut refused = self.refused.lock();
-            refused.note(key, Instant::now(), || denial.explain(identity, call));
+            self.refused.lock().note(key, Instant::now(), why);
         }
-        if is_enforced { Err(refusal(identity, need, call, &denial)) } else { Ok(()) }
+        if !is_enforced {
+            return Ok(());
+        }
+        Err(match (refusal(identity, need, call, &denial), doubt) {
+            // Another replica may be able to check the signature, so the caller must not give up.
+            (ServiceError::Denied { .. }, Some(Doubt::Unchecked(error))) => error.clone(),
+            (ServiceError::Denied { is_known, .. }, _) => {
+                ServiceError::Denied { why: why(), is_known }
+            }
+            (error, _) => error,
+        })
     }
 
     /// Checks a call again on the leader. It records no refusal, because the replica that took the call does that.

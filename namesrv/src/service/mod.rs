@@ -10,6 +10,7 @@
 //! | `calls` | **start here**: the methods for most calls, and what the leader does with each call |
 //! | `request` | what can be asked and answered |
 //! | `access`, `signing_secrets` | who a caller is, and whether a call is allowed ([`crate::access`]) |
+//! | `doubt` | why a signature does not count, in the words of a refusal |
 //! | `access_calls`, `access_changes` | changes of access control: what callers ask for, and what the leader does |
 //! | `drains` | drains begin and end, and their time is counted |
 //! | `overview` | the state of all replicas, for the console |
@@ -25,6 +26,7 @@ mod access_changes;
 mod background;
 mod calls;
 mod catch_up;
+mod doubt;
 mod drains;
 pub(crate) mod forwarding;
 mod moved;
@@ -43,6 +45,7 @@ use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::access::AccessControl;
 pub(crate) use self::calls::AdmittedCaller;
+pub(crate) use self::doubt::Doubt;
 pub(crate) use self::drains::{DrainClocks, refuse_unsafe_drain};
 pub use self::forwarding::call_handler;
 pub(crate) use self::forwarding::explain_old_leader;

@@ -82,7 +82,7 @@ impl PageRequest {
     /// Admits the visitor as the API would. The history and the list of refusals name the console's path.
     pub(super) fn admit(&self) -> Result<AdmittedCaller, ServiceError> {
         let (need, call) = (self.role.need(None), format!("{} {}", self.head.method, self.path));
-        self.api.service.admit(self.identity.clone(), &need, self.connection.host(), call)
+        self.api.service.admit(self.identity.clone(), &need, self.connection.host(), call, None)
     }
 
     /// Whether the visitor may make this call of the API. A page checks this before it includes the data of that call.

@@ -49,7 +49,9 @@ impl Pair {
 /// The administrator `ops`, admitted by this replica.
 fn ops(service: &Arc<NameService>) -> AdmittedCaller {
     let identity = service.access.holder_of_certificate(&["ops.example".to_owned()]);
-    service.admit(identity.expect("known"), &Need::Admin, None, "TEST").expect("an administrator")
+    service
+        .admit(identity.expect("known"), &Need::Admin, None, "TEST", None)
+        .expect("an administrator")
 }
 
 fn removal_of_ops() -> AccessChange {
@@ -108,7 +110,7 @@ async fn the_rules_are_enforced_when_nobody_would_be_refused_any_more() {
     let deadline = pair.leader.deadline();
     let host = Some([10, 0, 0, 7].into());
     let admit = |service: &Arc<NameService>, need: &Need<'_>| {
-        service.admit(Identity::Anonymous, need, host, "DELETE_TOPIC_IN_NAMESRV")
+        service.admit(Identity::Anonymous, need, host, "DELETE_TOPIC_IN_NAMESRV", None)
     };
     for service in [&pair.leader, &pair.follower] {
         admit(service, &Need::Read).expect("anonymous callers read");
@@ -149,7 +151,7 @@ async fn operators_calls_need_an_administrator_in_every_mode() {
         pair.set_mode(mode, true).await.expect("changed");
         for service in [&pair.leader, &pair.follower] {
             let deadline = service.deadline();
-            let admitted = service.admit(Identity::Anonymous, &Need::Anyone, None, "TEST");
+            let admitted = service.admit(Identity::Anonymous, &Need::Anyone, None, "TEST", None);
             let anonymous = admitted.expect("anyone");
             let refused = anonymous.promote_member(3, deadline).await;
             assert_eq!(refused, Err(ServiceError::Unauthorized), "{mode}");

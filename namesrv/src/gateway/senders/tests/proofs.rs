@@ -35,6 +35,8 @@ async fn a_recorded_lookup_that_comes_back_as_a_deletion_deletes_nothing_in_plai
         if !is_trusted {
             let words = ["access denied by Signpost", "AccessKey admin", "--trusted-networks"];
             assert_contains(&answer.remark.expect("a reason"), &words);
+            let listed = replica.operator().refused_calls(false, replica.deadline()).await;
+            assert_contains(&listed.expect("listed").refusals[0].why, &words[1..]);
         }
     }
 }
@@ -57,6 +59,10 @@ async fn a_wrong_signature_of_a_known_key_is_refused_for_reads_too() {
     let calls: Vec<&str> = listed.refusals.iter().map(|refused| &*refused.call).collect();
     let note = "(wrong signature of AccessKey admin)";
     assert_eq!(calls, [format!("GET_ROUTEINFO_BY_TOPIC {note}"), format!("PUT_KV_CONFIG {note}")]);
+    for refused in &listed.refusals {
+        let why = &refused.why;
+        assert!(why.contains("another SecretKey") && !why.contains("needs the role"), "{why}");
+    }
 
     replica.set_mode(AccessMode::Enforced, true).await;
     let before = replica.state();
