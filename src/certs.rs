@@ -17,7 +17,7 @@ use crate::new_file::{EXISTS, Readers, not_written, parent, sync_name, unfinishe
 use crate::output::{self, Format};
 use crate::secrets::{SECRETS_KEY_FILE, random_bytes};
 use crate::text;
-use crate::units::listed;
+use crate::units::{ip_of, listed};
 
 /// The suffix of the names that identify a certificate's owner, and not its host.
 const OWN_DOMAIN: &str = ".signpost";
@@ -177,6 +177,9 @@ fn make(
     issue: &Issue,
     is_replica: bool,
 ) -> Result<MadeFiles, Failure> {
+    // Other options need brackets around an IPv6 address, but a certificate has none.
+    let plain = |host: &String| ip_of(host).map_or_else(|| host.clone(), |ip| ip.to_string());
+    let hosts: Vec<String> = hosts.iter().map(plain).collect();
     if let Some(host) = hosts.iter().find(|host| !is_host(host)) {
         return Err(Failure::usage(format!(
             "--host {host:?}: expected the name of a host or an IP address, without a port"

@@ -21,7 +21,8 @@ fn everybody_gets_a_directory_that_can_be_loaded_and_keeps_its_secrets() {
     let at = authority.display();
     certs(&format!("init {at}")).expect("an authority");
     certs(&format!("replica 1 --host ns1.example,10.0.0.1 --authority {at}")).expect("a replica");
-    certs(&format!("broker broker-a --host b.example. --authority {at}")).expect("a broker");
+    certs(&format!("broker broker-a --host b.example.,[fd00::1] --authority {at}"))
+        .expect("a broker");
     certs(&format!("client ci --authority {at} --days 30")).expect("a client");
     for (directory, has_secrets_key) in
         [("replica-1", true), ("broker-broker-a", false), ("client-ci", false)]
@@ -34,8 +35,10 @@ fn everybody_gets_a_directory_that_can_be_loaded_and_keeps_its_secrets() {
     }
     let pem = fs::read_to_string(authority.join("broker-broker-a/tls.crt")).expect("read");
     let der = STANDARD.decode(String::from_iter(pem.lines().filter(|it| !it.starts_with('-'))));
+    let der = der.expect("base64");
     // In the certificate, a name follows its length.
-    assert!(der.expect("base64").windows(10).any(|name| name == b"\x09b.example"));
+    assert!(der.windows(10).any(|name| name == b"\x09b.example"));
+    assert!(der.windows(16).any(|ip| ip == (0xfd_u128 << 120 | 1).to_be_bytes()));
     for secret in ["ca.key", "secrets.key", "replica-1/secrets.key"] {
         assert_eq!(mode(&authority.join(secret)), 0o600, "{secret}");
     }
