@@ -28,7 +28,7 @@ pub(crate) struct AccessArgs {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum AccessAction {
-    /// Shows the mode of access control, and any problems with it
+    /// Shows the mode of access control, and the problems of the replica that answers (`refusals` asks all)
     Status(Freshness),
     /// Lists the credentials and their proofs, without secrets
     List(Freshness),

@@ -214,7 +214,8 @@ impl AccessControl {
         };
         let Identity::Credential { name, .. } = &identity else { return Ok(None) };
         let Some(key) = self.secrets.find(name, access_key, sealed) else {
-            let why = "this replica cannot check signatures: it lacks the cluster's secrets key; ask another one";
+            let why = "this replica cannot check signatures: it lacks the cluster's secrets key; ask another one \
+                       (`signpost status` names the replicas that lack it)";
             return Err(Unavailable::Refused(why.into()).into());
         };
         Ok(Some((identity, key)))

@@ -34,14 +34,14 @@ impl Doubt {
     pub(super) fn explain(&self, call: &str, why: &str) -> String {
         match self {
             Self::UnknownKey => {
-                format!("{why}; no credential has the AccessKey with which it is signed")
+                format!("no credential has the AccessKey with which this call is signed; {why}")
             }
             Self::Wrong => format!(
                 "{call}: its credential has another SecretKey; correct that of the client, or let it sign nothing"
             ),
             Self::PlainText => format!(
-                "{why}; a signature proves this only over TLS, or from --trusted-networks: whoever has seen it in \
-                 plain text can send it again"
+                "{call}: a signature allows a change only over TLS (in Java: -Dtls.enable=true), or from \
+                 --trusted-networks, because whoever has seen it in plain text can send it again"
             ),
             Self::Unchecked(error) => format!("{call}: {error}"),
         }

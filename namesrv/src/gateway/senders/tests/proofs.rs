@@ -33,7 +33,7 @@ async fn a_recorded_lookup_that_comes_back_as_a_deletion_deletes_nothing_in_plai
         // In a trusted network nobody can have recorded the request, so the deletion is accepted there.
         assert_eq!(replica.has_topic("T"), !is_trusted, "{answer:?}");
         if !is_trusted {
-            let words = ["access denied by Signpost", "AccessKey admin", "--trusted-networks"];
+            let words = ["access denied by Signpost", "AccessKey admin): a signature", "over TLS"];
             assert_contains(&answer.remark.expect("a reason"), &words);
             let listed = replica.operator().refused_calls(false, replica.deadline()).await;
             assert_contains(&listed.expect("listed").refusals[0].why, &words[1..]);
