@@ -12,9 +12,9 @@ use tokio::sync::{Notify, mpsc};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::builder::Settings;
 use super::marks::Marks;
 use super::progress_file::ProgressFile;
+use super::settings::Settings;
 use super::window::{Ticket, Window};
 use super::{Delivery, Received};
 use crate::brokers::{Brokers, QueueCalls, StartFrom};

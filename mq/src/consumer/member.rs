@@ -22,9 +22,9 @@ use tokio::sync::{Notify, oneshot};
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::{Instant, sleep};
 
-use super::builder::Settings;
 use super::held::Shared;
 use super::reader;
+use super::settings::Settings;
 use crate::brokers::{StartFrom, about_group, command, offset_table};
 use crate::error::{Error, Failures};
 use crate::topics::readable;

@@ -17,9 +17,8 @@ use signpost_remoting::namesrv::{
 use signpost_remoting::{RemotingCommand, Reply, request as code, response};
 use tokio::time::{Instant, sleep};
 
-use super::handlers::Admitted;
 use super::writing::{RETRY_INTERVAL, until_led};
-use super::{Handled, Shared, done};
+use super::{Admitted, Handled, Shared, done};
 use crate::errors::{Missing, ServiceError, check_length};
 use crate::routes::command::QueueConfig;
 use crate::topics::{UNDELETED, routed_brokers};

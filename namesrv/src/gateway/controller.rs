@@ -18,11 +18,10 @@ use signpost_remoting::namesrv::BrokerHeartbeatHeader;
 use signpost_remoting::signature::access_key_of;
 use signpost_remoting::{Connection, ExtFields, Prepared, Ready, RemotingCommand, Reply, response};
 
-use super::handlers::Admitted;
 use super::registration::{check_address, key_of};
 use super::senders::host_of;
 use super::writing::until_led;
-use super::{Handled, Shared, done, failed};
+use super::{Admitted, Handled, Shared, done, failed};
 use crate::access::{AccessMode, Need};
 use crate::answers::Written;
 use crate::controller::{

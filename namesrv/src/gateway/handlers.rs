@@ -10,20 +10,12 @@ use self::RequestHandler::{Admin, Broker, Reader, Tables};
 use super::reading::Needed::{self, AllTopics, NoTopic};
 use super::registration::renewals;
 use super::{
-    Handled, Shared, admin, cluster_info, controller, is_true, kv, lists, registration, routes,
+    Admitted, Handled, Shared, admin, cluster_info, controller, is_true, kv, lists, registration,
+    routes,
 };
 use crate::access::Need;
 use crate::errors::ServiceError;
 use crate::routes::RouteTables;
-use crate::service::AdmittedCaller;
-
-/// A request whose sender may make it.
-pub(super) struct Admitted<'r> {
-    pub(super) shared: &'r Arc<Shared>,
-    pub(super) connection: &'r Connection,
-    pub(super) caller: AdmittedCaller,
-    pub(super) request: RemotingCommand,
-}
 
 /// Who may send the requests with one code, and the function that answers them.
 pub(super) enum RequestHandler {

@@ -8,9 +8,8 @@ use signpost_remoting::namesrv::{
 };
 use signpost_remoting::{RemotingCommand, response};
 
-use super::handlers::Admitted;
 use super::writing::until_led;
-use super::{Handled, done, failed};
+use super::{Admitted, Handled, done, failed};
 use crate::errors::{Missing, ServiceError, check_length};
 use crate::routes::{KV_NAME_BYTES_MAX, KV_VALUE_BYTES_MAX, RouteTables};
 

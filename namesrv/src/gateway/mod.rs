@@ -49,10 +49,18 @@ use self::cluster_info::ClusterInfoCache;
 use self::registration::Registrations;
 use crate::config::RemotingConfig;
 use crate::errors::ServiceError;
-use crate::service::NameService;
+use crate::service::{AdmittedCaller, NameService};
 
 /// The reply to a request, unless that is refused at once.
 type Handled = Result<Reply, ServiceError>;
+
+/// A request whose sender may make it.
+struct Admitted<'r> {
+    shared: &'r Arc<Shared>,
+    connection: &'r Connection,
+    caller: AdmittedCaller,
+    request: RemotingCommand,
+}
 
 /// Answers the requests of stock programs from the name service of one replica.
 struct Gateway(Arc<Shared>);

@@ -20,10 +20,10 @@ use tokio::time::{Instant, timeout_at};
 use tower::{BoxError, ServiceExt};
 use uuid::Uuid;
 
+use super::client_connection::ClientConnection;
 use super::names::{Checked, number, require};
 use super::problem::{Excerpt, HttpError, HttpResult};
-use super::request::{RequestHead, RequestSender};
-use super::server::ClientConnection;
+use super::request::{Deadline, RequestHead, RequestSender};
 use super::{Api, ApiState, names};
 use crate::access::Need;
 use crate::errors::{ServiceError, Unavailable};
@@ -80,18 +80,6 @@ fn plain_topic<B>(request: &Request<B>) -> Option<&str> {
 
 const CLUSTER: HeaderName = HeaderName::from_static(headers::CLUSTER);
 const DEADLINE_MS: HeaderName = HeaderName::from_static(headers::DEADLINE_MS);
-
-/// When a request came, and until when its caller waits. The router's requests carry it in their extensions.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Deadline {
-    /// When the request's head had arrived.
-    pub(super) begun: Instant,
-    /// `Signpost-Deadline-Ms`: how long the caller waits.
-    pub(super) asked: Option<Duration>,
-    /// When the answer is due: `begun` plus `asked`, or plus the default call timeout if `asked` is None. The added time
-    /// is at most `call_timeout_max`.
-    pub(super) at: Instant,
-}
 
 /// The middleware of the router. It sees requests to unknown paths, too.
 pub(super) async fn middleware(

@@ -3,7 +3,7 @@
 //! | module | holds |
 //! | --- | --- |
 //! | this file | the table of endpoints, **the role that each call needs**, and what all handlers share |
-//! | `server`, `connection_slots` | serves connections: who is at the other end, how many there may be, and how they end |
+//! | `server`, `client_connection`, `connection_slots` | serves connections: who is at the other end, how many there may be, and how they end |
 //! | `peer_stream` | closes connections whose peer does not read; explains what hyper refuses |
 //! | `entry`, `answer_headers` | axum's router and a shortcut past it; what happens to every request and answer: deadline, headers, metrics, log |
 //! | `request` | who sends a request, whether that is allowed, and how handlers read it |
@@ -20,6 +20,7 @@ mod access;
 mod answer_headers;
 mod body;
 mod brokers;
+mod client_connection;
 mod cluster;
 mod connection_slots;
 mod console;

@@ -4,6 +4,7 @@
 //! compile. The shortcut in `entry.rs` admits its sender in the same way.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::{FromRequestParts, MatchedPath, Path, Request};
@@ -14,10 +15,9 @@ use tokio::time::Instant;
 
 use super::answer_headers::AnswerHeaders;
 use super::body::{self, BudgetShare, LimitedBody, explain, header_text, locate};
-use super::entry::Deadline;
+use super::client_connection::ClientConnection;
 use super::names::{Checked, Query, number};
 use super::problem::{HttpError, HttpResult};
-use super::server::ClientConnection;
 use super::{Api, ApiState, names};
 use crate::access::{AccessMode, Identity, Need};
 use crate::errors::ServiceError;
@@ -41,6 +41,18 @@ pub(super) struct ApiRequest<P = (), S = ()> {
 
 /// A request that calls the name service in its sender's name.
 pub(super) type CallerRequest<P = ()> = ApiRequest<P, AdmittedCaller>;
+
+/// When a request came, and until when its caller waits. The router's requests carry it in their extensions.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Deadline {
+    /// When the request's head had arrived.
+    pub(super) begun: Instant,
+    /// `Signpost-Deadline-Ms`: how long the caller waits.
+    pub(super) asked: Option<Duration>,
+    /// When the answer is due: `begun` plus `asked`, or plus the default call timeout if `asked` is None. The added time
+    /// is at most `call_timeout_max`.
+    pub(super) at: Instant,
+}
 
 /// The decoded variables of a path.
 pub(super) trait PathVariables: DeserializeOwned + Send + 'static {

@@ -8,10 +8,9 @@ use itertools::Itertools as _;
 use tokio::time::Instant;
 
 use super::answer_headers::AnswerHeaders;
-use super::entry::Deadline;
 use super::names::{Checked, Query, require};
 use super::problem::{HttpError, HttpResult};
-use super::request::{ApiRequest, read_options};
+use super::request::{ApiRequest, Deadline, read_options};
 use super::{ApiState, names};
 use crate::errors::{Missing, ServiceError};
 use crate::reads::{RouteAnswers, WaitForChange};

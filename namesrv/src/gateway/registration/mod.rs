@@ -42,9 +42,8 @@ use self::connections::{BrokerRequests, ConnectionRequests, QueueTicket, Registr
 use self::parsing::{INFLATED_BYTES_MAX, ParsePermit, RegistrationDecoder, register_of};
 pub(super) use self::parsing::{check_address, key_of};
 use self::renewals::QueuedRenewal;
-use super::handlers::Admitted;
 use super::writing::{answer_of, retry};
-use super::{Handled, done, failed, kv};
+use super::{Admitted, Handled, done, failed, kv};
 use crate::answers::{StockRenewal, StockRenewalAnswer};
 use crate::config::REGISTRATIONS_WAITING_MAX;
 use crate::errors::{ServiceError, Unavailable};

@@ -17,10 +17,9 @@ use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::{Registrations, is_temporary, key_of, unanswered};
+use super::{Admitted, Registrations, is_temporary, key_of, unanswered};
 use crate::answers::{StockRenewal, StockRenewalAnswer};
 use crate::errors::{ServiceError, Unavailable};
-use crate::gateway::handlers::Admitted;
 use crate::gateway::writing::retry;
 use crate::gateway::{Handled, done, failed};
 use crate::machine::View;

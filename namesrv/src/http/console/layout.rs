@@ -5,8 +5,8 @@ use axum::response::{Html, IntoResponse, Redirect, Response};
 use maud::{DOCTYPE, Markup, html};
 
 use super::page_request::PageRequest;
-use super::pages::Section;
 use super::parts::{sentence, url};
+use super::sections::Section;
 use super::{CHANGES, ICON, LOGIN, LOGOUT, SCRIPT, STYLE};
 use crate::access::Identity;
 use crate::errors::ServiceError;

@@ -1,4 +1,4 @@
-//! Who is logged in at this replica, and the pages to log in and out. Logins are kept in memory, so a restart ends them.
+//! Who is logged in at this replica. Logins are kept in memory, so a restart ends them.
 //!
 //! The cookie holds a random number and not the token, so that a cookie that leaks is of no use at the API or at
 //! another replica.
@@ -7,16 +7,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::http::{HeaderMap, StatusCode, header};
-use axum::response::{IntoResponse, Redirect, Response};
-use maud::{Markup, html};
+use axum::http::{HeaderMap, header};
+use maud::Markup;
 use parking_lot::Mutex;
 use subtle::ConstantTimeEq;
 use tokio::time::Instant;
 
-use super::layout::Page;
-use super::page_request::PageRequest;
-use super::{LOGIN, PATHS, Target, guards};
 use crate::access::{Identity, token_hash};
 use crate::http::ApiState;
 use crate::http::request::holder_of_token;
@@ -67,7 +63,7 @@ pub(super) struct Logins(Mutex<BTreeMap<[u8; 32], Arc<Login>>>);
 
 impl Logins {
     /// Logs the holder of a token in, and returns the value of the cookie. `None` means that nobody has this token.
-    fn begin(&self, api: &ApiState, token: &str) -> Option<String> {
+    pub(super) fn begin(&self, api: &ApiState, token: &str) -> Option<String> {
         let identity = holder_of_token(api, token)?;
         let (cookie, token) = (random_text(), token_hash(token));
         let (key, ends) = (token_hash(&cookie), Instant::now() + LOGIN_LASTS);
@@ -105,75 +101,13 @@ impl Logins {
         self.0.lock().contains_key(&login.key)
     }
 
-    fn end(&self, login: &Login) {
+    pub(super) fn end(&self, login: &Login) {
         self.0.lock().remove(&login.key);
     }
 }
 
-/// Ends the visitor's former login, replaces the cookie, and redirects to `next`. Without a value it removes the cookie.
-fn replace_login(request: &PageRequest, value: Option<&str>, next: &str) -> Response {
-    if let Some(former) = &request.login {
-        request.console.logins.end(former);
-    }
-    let is_over_tls = guards::is_over_tls(request);
-    let name = cookie_name(&request.api, is_over_tls);
-    let secure = if is_over_tls { "; Secure" } else { "" };
-    let (value, seconds) = value.map_or(("", 0), |value| (value, LOGIN_LASTS.as_secs()));
-    let cookie =
-        format!("{name}={value}; Path=/; Max-Age={seconds}; HttpOnly; SameSite=Strict{secure}");
-    ([(header::SET_COOKIE, cookie)], Redirect::to(next)).into_response()
-}
-
 /// The name has the replica's number, because replicas on one host share their cookies. Browsers let nobody set a
 /// cookie with the prefix `__Host-` in plain text or from another host.
-fn cookie_name(api: &ApiState, is_over_tls: bool) -> String {
+pub(super) fn cookie_name(api: &ApiState, is_over_tls: bool) -> String {
     format!("{}signpost-{}", if is_over_tls { "__Host-" } else { "" }, api.service.config.node_id)
-}
-
-/// The login form. `problem` says why the last attempt has failed.
-pub(super) fn form(request: &PageRequest, problem: Option<&str>) -> Page {
-    let replica = request.api.service.config.node_id;
-    let body = html! {
-        h1 { "Log in" }
-        @if let Some(problem) = problem { p.note.bad role="alert" { (problem) } }
-        form.stack method="post" action=(LOGIN) {
-            input type="hidden" name="next" value=(next(request));
-            label {
-                "Token"
-                input type="password" name="token" required autofocus autocomplete="off" aria-describedby="which";
-            }
-            p.dim #which {
-                "Paste the text of the file " code { "admin-token" } " in the data directory of replica " (replica)
-                ", or a token from " code { "signpost access add" } ". The login holds at this replica only."
-            }
-            @if !guards::is_over_tls(request) && !request.connection.host().is_some_and(|host| host.is_loopback()) {
-                p.note.warn { "This replica is called without TLS, so the token may be read on its way." }
-            }
-            div { button.primary { "Log in" } }
-        }
-    };
-    Page::still("Log in", body)
-}
-
-pub(super) fn log_in(request: &PageRequest) -> Response {
-    let (api, logins) = (&request.api, &request.console.logins);
-    let Some(cookie) = logins.begin(api, request.fields.text("token").trim()) else {
-        let problem = "This replica does not know this token. It may be revoked, or the admin token of another \
-                       replica.";
-        return form(request, Some(problem)).with_status(StatusCode::UNAUTHORIZED).answer(request);
-    };
-    replace_login(request, Some(&cookie), next(request))
-}
-
-pub(super) fn log_out(request: &PageRequest) -> Response {
-    replace_login(request, None, "/")
-}
-
-/// Where the visitor goes after the login. It is always a page of this console.
-fn next(request: &PageRequest) -> &str {
-    let next = request.fields.text("next");
-    let path = next.split('?').next().unwrap_or_default();
-    let row = PATHS.into_iter().find(|(known, ..)| *known == path);
-    let is_page = matches!(row, Some((_, Target::Page(_) | Target::Action(_), _)));
-    if is_page && next.bytes().all(|byte| byte.is_ascii_graphic()) { next } else { "/" }
 }

@@ -3,10 +3,10 @@
 //! | module | holds |
 //! | --- | --- |
 //! | this file | the paths, **the call whose role each one needs**, and the steps that serve a request |
-//! | `page_request` | who asks for a page, and what the request says |
+//! | `page_request`, `fields` | who asks for a page, and what the request says |
 //! | `guards` | what keeps other sites out: the checks of `Host` and `Origin`, and the headers of answers |
-//! | `logins` | who is logged in; the pages to log in and out |
-//! | `pages` | what can be looked at |
+//! | `logins`, `login_pages` | who is logged in; the pages to log in and out |
+//! | `sections`, `pages` | what can be looked at: the names and paths; the content |
 //! | `actions` | what can be changed, after a preview |
 //! | `changes` | the stream that tells open pages to refresh themselves |
 //! | `layout`, `parts` | the frame of all pages, and refusals; tables, charts and other parts |
@@ -16,12 +16,15 @@
 
 mod actions;
 mod changes;
+mod fields;
 mod guards;
 mod layout;
+mod login_pages;
 mod logins;
 mod page_request;
 mod pages;
 mod parts;
+mod sections;
 #[cfg(test)]
 mod tests;
 
@@ -39,7 +42,7 @@ use self::actions::ConsoleAction;
 use self::layout::{PageError, PageResult};
 use self::logins::Logins;
 use self::page_request::PageRequest;
-use self::pages::Section;
+use self::sections::Section;
 use super::problem::HttpError;
 use super::request::CallRole;
 use super::{Api, calls};
@@ -179,12 +182,12 @@ async fn serve(request: &mut PageRequest, target: Target, body: Body) -> PageRes
     }
     let caller = request.admit()?;
     match target {
-        Target::Page(section) => Ok(section.show(request, &caller).await?.answer(request)),
+        Target::Page(section) => Ok(pages::show(section, request, &caller).await?.answer(request)),
         Target::Action(action) => action.serve(request, &caller).await,
         Target::Changes => changes::stream(request.clone()),
-        Target::Login if request.is_post() => Ok(logins::log_in(request)),
-        Target::Login => Ok(logins::form(request, None).answer(request)),
-        Target::Logout => Ok(logins::log_out(request)),
+        Target::Login if request.is_post() => Ok(login_pages::log_in(request)),
+        Target::Login => Ok(login_pages::form(request, None).answer(request)),
+        Target::Logout => Ok(login_pages::log_out(request)),
         Target::Asset(kind, text) => Ok(([(header::CONTENT_TYPE, kind)], text).into_response()),
     }
 }

@@ -1,6 +1,5 @@
-//! One request to the console: who sends it, what the visitor may see, and what the request says.
+//! One request to the console: who sends it, and what the visitor may see.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,17 +9,16 @@ use axum::http::request::Parts;
 use maud::{Markup, html};
 use tokio::time::Instant;
 
-use super::layout::PageResult;
+use super::fields::{FORM_BYTES_MAX, Fields};
 use super::logins::Login;
 use super::{Console, ConsolePath};
 use crate::access::Identity;
 use crate::errors::ServiceError;
 use crate::http::Api;
 use crate::http::body::{self, LimitedBody};
-use crate::http::names::{number, require};
-use crate::http::problem::Excerpt;
+use crate::http::client_connection::ClientConnection;
+use crate::http::problem::HttpResult;
 use crate::http::request::{CallRole, identity};
-use crate::http::server::ClientConnection;
 use crate::machine::View;
 use crate::service::AdmittedCaller;
 
@@ -57,7 +55,7 @@ impl PageRequest {
         Self { api, console, path, role, head, connection, login, identity, fields }
     }
 
-    pub(super) async fn read_fields(&mut self, body: Body) -> PageResult<()> {
+    pub(super) async fn read_fields(&mut self, body: Body) -> HttpResult<()> {
         self.fields = if self.is_post() {
             let (bytes_max, budget) = (FORM_BYTES_MAX, &self.api.bodies);
             let deadline = Instant::now() + body::timeout(bytes_max);
@@ -110,50 +108,5 @@ impl PageRequest {
             }
         };
         Ok((view, warning))
-    }
-}
-
-/// The largest form. Pages repeat fields, so this also bounds their size.
-const FORM_BYTES_MAX: usize = 32 * 1024;
-/// The longest field, unless it is one of [`LONG_FIELDS`].
-const FIELD_BYTES_MAX: usize = 4_096;
-const LONG_FIELDS: [&str; 2] = ["brokers", "next"];
-const FIELDS_MAX: usize = 32;
-
-/// The fields of a form or a query. One that is missing counts as empty, because browsers send empty fields.
-#[derive(Debug, Clone, Default)]
-pub(super) struct Fields(BTreeMap<String, String>);
-
-impl Fields {
-    fn parse(encoded: &[u8]) -> Result<Self, ServiceError> {
-        let too_large = |what, limit: usize| ServiceError::TooLarge { what, limit: limit as u64 };
-        if encoded.len() > FORM_BYTES_MAX {
-            return Err(too_large("the form, in bytes,".to_owned(), FORM_BYTES_MAX));
-        }
-        let mut fields = BTreeMap::new();
-        for (name, value) in form_urlencoded::parse(encoded).into_owned() {
-            if fields.len() == FIELDS_MAX {
-                return Err(too_large("the number of fields".to_owned(), FIELDS_MAX));
-            }
-            if value.len() > FIELD_BYTES_MAX && !LONG_FIELDS.contains(&&*name) {
-                return Err(too_large(format!("{}, in bytes,", Excerpt(&name)), FIELD_BYTES_MAX));
-            }
-            require(!fields.contains_key(&name), Excerpt(&name), "given once")?;
-            fields.insert(name, value);
-        }
-        Ok(Self(fields))
-    }
-
-    pub(super) fn text(&self, name: &str) -> &str {
-        self.0.get(name).map_or("", String::as_str)
-    }
-
-    /// The text of a field, unless it is empty.
-    pub(super) fn given(&self, name: &str) -> Option<&str> {
-        Some(self.text(name)).filter(|text| !text.is_empty())
-    }
-
-    pub(super) fn number(&self, name: &str) -> Result<Option<u64>, ServiceError> {
-        self.given(name).map(|text| number(name, text.trim())).transpose()
     }
 }

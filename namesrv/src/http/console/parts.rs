@@ -7,8 +7,8 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use maud::{Markup, html};
 
-use super::page_request::Fields;
-use super::pages::Section;
+use super::fields::Fields;
+use super::sections::Section;
 use crate::http::names::Checked;
 use crate::routes::span;
 

@@ -16,10 +16,11 @@ use axum::response::{IntoResponse, Redirect, Response};
 use maud::{Markup, html};
 use xxhash_rust::xxh3::xxh3_128;
 
+use self::plans::{Plan, ServiceCall};
 use super::layout::{Page, PageError, PageResult};
 use super::page_request::PageRequest;
-use super::pages::Section;
 use super::parts::{self, name, sentence};
+use super::sections::Section;
 use crate::answers::TopicChange;
 use crate::errors::ServiceError;
 use crate::routes::RouteTables;
@@ -36,24 +37,6 @@ pub(super) enum ConsoleAction {
     EndDrain,
     ReleaseAlarm,
     Transfer,
-}
-
-/// What an action would do in the current state.
-struct Plan {
-    call: ServiceCall,
-    /// What will change. It must not have times in it, because it is compared when the visitor confirms it.
-    preview: Markup,
-    /// Text below the preview. It is not compared, because it may change all the time.
-    background: Option<String>,
-}
-
-/// A call of the name service, with its arguments.
-#[derive(Debug)]
-enum ServiceCall {
-    ChangeTopic { topic: String, change: TopicChange },
-    SetDrain { broker: String, begin: Option<(u64, String)>, force: bool },
-    ReleaseAlarm { kind: String },
-    Transfer { to: u64 },
 }
 
 impl ConsoleAction {

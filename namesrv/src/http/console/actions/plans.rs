@@ -7,11 +7,10 @@ use signpost_api::{ChangeTopic, DRAIN_MS, TopicSettings};
 use signpost_options::parse_duration;
 use signpost_raft::blocking::run_blocking;
 
-use super::super::page_request::Fields;
+use super::super::fields::Fields;
 use super::super::parts::{
     ROWS, count, counted, duration, name, permission, sentence, some_names, table,
 };
-use super::{Plan, ServiceCall};
 use crate::alarms::{MASS_EXPIRY, NAME_IN_TWO_CLUSTERS, check_releasable};
 use crate::answers::{Alarm, TopicChange, milliseconds};
 use crate::errors::{Missing, ServiceError, Unavailable};
@@ -22,6 +21,24 @@ use crate::routes::RouteTables;
 use crate::routes::command::QueueConfig;
 use crate::service::refuse_unsafe_drain;
 use crate::topics::{changed_queues, pending, system, told_of_deletion};
+
+/// What an action would do in the current state.
+pub(super) struct Plan {
+    pub(super) call: ServiceCall,
+    /// What will change. It must not have times in it, because it is compared when the visitor confirms it.
+    pub(super) preview: Markup,
+    /// Text below the preview. It is not compared, because it may change all the time.
+    pub(super) background: Option<String>,
+}
+
+/// A call of the name service, with its arguments.
+#[derive(Debug)]
+pub(super) enum ServiceCall {
+    ChangeTopic { topic: String, change: TopicChange },
+    SetDrain { broker: String, begin: Option<(u64, String)>, force: bool },
+    ReleaseAlarm { kind: String },
+    Transfer { to: u64 },
+}
 
 pub(super) const TOPIC_FIELDS: &[&str] =
     &["topic", "cluster", "brokers", "read", "write", "perm", "order"];

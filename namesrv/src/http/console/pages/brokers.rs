@@ -11,7 +11,7 @@ use super::super::page_request::PageRequest;
 use super::super::parts::{
     Paged, ROWS, bar, count, duration, is_found, name, row_action, search, sentence, table, url,
 };
-use super::Section;
+use super::super::sections::Section;
 use crate::controller::GroupState;
 use crate::history::author;
 use crate::routes::command::BrokerKey;

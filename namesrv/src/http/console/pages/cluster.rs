@@ -11,7 +11,7 @@ use super::super::page_request::PageRequest;
 use super::super::parts::{
     bar, columns, count, counted, duration, name, row_action, sentence, table, url,
 };
-use super::Section;
+use super::super::sections::Section;
 use crate::alarms::check_releasable;
 use crate::answers::Alarm;
 use crate::errors::ServiceError;

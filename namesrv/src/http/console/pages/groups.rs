@@ -10,7 +10,7 @@ use super::super::page_request::PageRequest;
 use super::super::parts::{
     Paged, bar, count, counted, is_found, name, search, sentence, some_names, table, topic_link,
 };
-use super::Section;
+use super::super::sections::Section;
 use crate::topics::lag::{BROKERS_MAX, ROWS_MAX};
 
 /// How many rows are shown: those that are furthest behind.

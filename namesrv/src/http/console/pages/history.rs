@@ -9,7 +9,7 @@ use super::super::page_request::PageRequest;
 use super::super::parts::{
     Paged, ROWS, count, name, sentence, some_names, table, time, topic_link,
 };
-use super::Section;
+use super::super::sections::Section;
 use crate::history::{self, Filter};
 use crate::http::names;
 use crate::routes::RouteTables;

@@ -9,7 +9,7 @@ use super::super::page_request::PageRequest;
 use super::super::parts::{
     Paged, ROWS, bar, count, is_found, name, permission, search, some_names, table, topic_link, url,
 };
-use super::Section;
+use super::super::sections::Section;
 use crate::http::names;
 use crate::routes::{Name, RouteTables, RouteView};
 
