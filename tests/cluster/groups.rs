@@ -163,12 +163,12 @@ async fn a_former_master_that_refuses_its_notice_is_logged_and_does_not_keep_the
         let says_what_to_do = |line: &str| parts.iter().all(|part| line.contains(part));
         let logged =
             || async { (1..=3).find(|id| cluster.log(*id).lines().any(says_what_to_do)).ok_or(()) };
-        if retry(SHORT, Duration::from_millis(10), logged).await.is_ok() {
-            return;
+        if took < NOTICE_WITHIN {
+            let logged = retry(SHORT, Duration::from_millis(10), logged).await;
+            return assert!(logged.is_ok(), "no log names the broker and the remedy");
         }
-        assert!(took >= NOTICE_WITHIN, "the refusal is not logged, and {took:?} is no stall");
     }
-    panic!("no log names the broker and the remedy");
+    panic!("the successor has always waited for the former master");
 }
 
 #[tokio::test]

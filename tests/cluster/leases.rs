@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use hyper::Method;
-use signpost_client::types::Registration;
+use signpost_client::types::{Alarm, Registration};
 use signpost_testkit::wait::{throughout, until, until_seen};
 use tokio::time::Instant;
 
@@ -125,8 +125,10 @@ async fn of_20_brokers_12_cut_off_lose_none_until_the_brake_is_released() {
     for keeper in &keepers {
         assert_eq!(keeper.status().borrow().registrations, 1);
     }
-    let alarms = cluster.get(1, "/v1/alarms").await.json();
-    assert_eq!(alarms["alarms"].as_array().map(Vec::len), Some(0), "{alarms}");
+    // After an election, the new leader counts the twelve expiries for one more ttl.
+    let (names, is_brake) = (cluster.client(), |alarm: &Alarm| alarm.kind == "mass-expiry");
+    until_seen("the alarm ends", || names.alarms(), |seen| !seen.value.alarms.iter().any(is_brake))
+        .await;
 }
 
 async fn until_alarm(cluster: &Cluster, id: u64) {

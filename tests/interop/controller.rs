@@ -22,10 +22,10 @@ use crate::support::stock::{CLUSTER, Version, start_cluster};
 /// Each sender has at most one send in flight.
 const SENDERS: usize = 2;
 
-/// A cluster that can be a controller.
+/// A cluster that can be a controller. Its leader must stay, because `mqadmin` does not repeat a request.
 async fn upgraded() -> Option<Cluster> {
-    let settings =
-        Settings::default().allow("a later master holds this identity").allow("broker group");
+    let settings = Settings::default().with_lasting_leader();
+    let settings = settings.allow("a later master holds this identity").allow("broker group");
     let cluster = start_cluster(settings).await?;
     cluster.finish_upgrade().await;
     Some(cluster)

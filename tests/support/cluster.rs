@@ -3,10 +3,12 @@
 mod replicas;
 
 use std::any::Any;
+use std::cell::RefCell;
 use std::fs;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
+use std::sync::{Arc, Weak};
 
 use signpost_chaos::checks::agreement::union;
 use signpost_client::types::ClusterStatus;
@@ -17,7 +19,7 @@ use signpost_local::plan::{CommandOptions, Membership, ReplicaPlan};
 use signpost_local::ports::Ports;
 use signpost_raft::store::journal::read_journal;
 use tempfile::TempDir;
-use tokio::sync::RwLock;
+use tokio::sync::{RwLock, RwLockReadGuard};
 
 use super::http::Answered;
 use super::process::Process;
@@ -55,9 +57,16 @@ pub(crate) type Pairs<'a> = &'a [(&'a str, &'a str)];
 /// A test's lock on the machine, shared or exclusive.
 pub(crate) type MachineGuard = Box<dyn Any + Send>;
 
-/// Locks the machine together with other tests that measure nothing.
+/// Locks the machine together with other tests that measure nothing. A test with two clusters locks it once: a second
+/// lock would wait behind a test that wants the machine alone, which waits for the first lock.
 pub(crate) async fn share_machine() -> MachineGuard {
-    Box::new(MACHINE.read().await)
+    thread_local!(static HELD: RefCell<Weak<RwLockReadGuard<'static, ()>>> = RefCell::default());
+    let guard = match HELD.with_borrow(Weak::upgrade) {
+        Some(guard) => guard,
+        None => Arc::new(MACHINE.read().await),
+    };
+    HELD.set(Arc::downgrade(&guard));
+    Box::new(guard)
 }
 
 /// A cluster, of three replicas usually. When it is dropped its processes are killed; and unless the test has

@@ -57,8 +57,12 @@ impl Settings {
 
     /// Replicas with the options [`CALM`]. All warnings are allowed: a busy machine causes some. Other tests check them.
     pub(crate) fn calm() -> Self {
-        let settings = Self::default().allow(" WARN ");
-        CALM.into_iter().fold(settings, |settings, (name, value)| settings.option(name, value))
+        Self::default().allow(" WARN ").with_lasting_leader()
+    }
+
+    /// Adds the options [`CALM`].
+    pub(crate) fn with_lasting_leader(self) -> Self {
+        CALM.into_iter().fold(self, |settings, (name, value)| settings.option(name, value))
     }
 
     /// For benchmarks: the program's own defaults, and no journals. `SIGNPOST_PROGRAM` may name another build.

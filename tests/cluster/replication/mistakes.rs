@@ -1,6 +1,6 @@
 //! What operators and consumers are told when something is wrong in a group.
 
-use signpost_client::types::{Alarm, BrokerEntry, Registration};
+use signpost_client::types::{Alarm, BrokerEntry, GroupEntry, Registration};
 use signpost_client::{BrokerIdentity, ReadMode};
 use signpost_remoting::{ExtFields, RemotingCommand, request};
 use signpost_testkit::hex;
@@ -166,6 +166,9 @@ async fn an_elected_member_that_cannot_write_raises_an_alarm_and_leads_when_it_c
 async fn a_topic_is_not_changed_while_only_the_slave_has_started_again() {
     let (cluster, mut master, mut slave) = pair("").await;
     slave.stop().await;
+    // A slave that is still in the in-sync set would be elected when it starts again.
+    let is_alone = |group: &GroupEntry| group.members.iter().filter(|of| of.in_sync).count() == 1;
+    cluster.group(STEP_WITHIN, "the slave has left the in-sync set", is_alone).await;
     master.stop().await;
     cluster.until_routed(TOPIC, false).await;
     slave.start("");

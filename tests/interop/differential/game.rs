@@ -104,8 +104,6 @@ impl Game {
     async fn differs_in_route(&mut self, difference: &Difference, topic: &str) {
         let request = self.tool_request(request::GET_ROUTEINFO_BY_TOPIC);
         let request = request.with_ext(ExtFields::new().with("topic", topic));
-        let (ours, stock) = self.sides.ask_each(&self.tool, request).await;
-        assert_ne!((ours.code, ours.body), (stock.code, stock.body), "{}", difference.what);
-        self.sides.meet(difference);
+        self.sides.differ(&self.tool, request, difference).await;
     }
 }

@@ -76,7 +76,9 @@ const CODES: [(u64, i32); 24] = [
 async fn answers_are_those_of_a_stock_name_server() {
     let Some(mut cluster) = start_cluster(settings()).await else { return };
     let (stock, home) = (cluster.port(), cluster.directory("stock"));
-    let more = [("orderMessageEnable", "true"), ("supportActingMaster", "true")];
+    // With more threads, a later request could overtake a one-way request.
+    let one_thread = ("defaultThreadPoolNums", "1");
+    let more = [("orderMessageEnable", "true"), ("supportActingMaster", "true"), one_thread];
     let _stock = name_server(Version::Five, stock, &home, &more).await;
 
     let seed = number_from("SIGNPOST_DIFFERENTIAL_SEED").unwrap_or(std::process::id().into());

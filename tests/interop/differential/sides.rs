@@ -41,15 +41,36 @@ impl Sides {
     /// # Panics
     /// When they said different things, and no difference that is intended explains it.
     pub(crate) async fn ask(&mut self, wire: &Client, request: RemotingCommand) -> Answer {
-        let (mut ours, mut stock) = self.ask_each(wire, request.clone()).await;
-        let said = (ours.clone(), stock.clone());
+        let (ours, stock) = self.ask_each(wire, request.clone()).await;
+        let agree = self.agree(&request, ours.clone(), stock.clone());
+        assert!(agree, "ours:  {ours:?}\nstock: {stock:?}\nrequest: {request:?}");
+        ours
+    }
+
+    /// Asks both name servers, and asserts that their answers differ in more than what `ask` accepts.
+    pub(crate) async fn differ(
+        &mut self,
+        wire: &Client,
+        request: RemotingCommand,
+        by: &Difference,
+    ) {
+        let (ours, stock) = self.ask_each(wire, request.clone()).await;
+        assert!(
+            !self.agree(&request, ours.clone(), stock),
+            "not seen: {}\nboth: {ours:?}",
+            by.what
+        );
+        self.meet(by);
+    }
+
+    /// Whether two answers are equal, except for the intended differences that can be taken out of them.
+    fn agree(&mut self, request: &RemotingCommand, mut ours: Answer, mut stock: Answer) -> bool {
         for difference in INTENDED {
-            if ours != stock && (difference.take_out)(&request, &mut ours, &mut stock) {
+            if ours != stock && (difference.take_out)(request, &mut ours, &mut stock) {
                 self.meet(difference);
             }
         }
-        assert!(ours == stock, "ours:  {:?}\nstock: {:?}\nrequest: {request:?}", said.0, said.1);
-        said.0
+        ours == stock
     }
 
     /// Asks both name servers, and returns both answers, ours first.

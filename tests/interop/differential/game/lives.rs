@@ -168,10 +168,8 @@ impl Game {
         let answer = self.say(group, at, request).await;
         assert_eq!(answer.code, response::SYSTEM_ERROR, "{answer:?}");
         let info = self.tool_request(GET_BROKER_CLUSTER_INFO);
-        let (ours, stock) = self.sides.ask_each(&self.tool, info).await;
         if self.groups[group].up().len() == 1 {
-            assert_ne!(ours.body, stock.body, "nothing is left behind");
-            self.sides.meet(&NEVER_HALF_VISIBLE);
+            self.sides.differ(&self.tool, info, &NEVER_HALF_VISIBLE).await;
         }
         self.start(group, at).await;
     }
