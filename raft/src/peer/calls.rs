@@ -185,7 +185,7 @@ async fn send_queued(dialer: Dialer, to: NodeId, peer: Peer, mut calls: mpsc::Re
                 tracing::debug!(peer = to, error = ?broken, "a connection for calls ended");
                 continue;
             }
-            Ok(Err(error)) => error.to_string(),
+            Ok(Err(error)) => error.with_advice(),
             Err(_) => "dialling took too long".to_owned(),
         };
         // The calls that were queued meanwhile fail too, instead of waiting for another attempt.

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use signpost_client::{Client, ReadMode};
-use signpost_testkit::wait::PATIENCE;
+use signpost_testkit::wait::{PATIENCE, until_true};
 use tokio::time::sleep;
 
 use crate::support::brokers::{listed, register};
@@ -91,6 +91,18 @@ async fn replicas_with_different_authorities_say_so() {
         cluster.launch(id);
     }
     cluster.take(1).says("its certificate is not from a trusted authority").await;
+}
+
+#[tokio::test]
+async fn a_member_without_tls_says_why_the_others_do_not_answer() {
+    let settings = Settings::default().allow(" WARN ");
+    let (certificates, cluster) = tokio::join!(Certificates::create(), Cluster::start(settings));
+    for id in [1, 2] {
+        cluster.give_option(id, "peer-tls", "tls");
+        give_certificate(&cluster, &certificates, id).await;
+    }
+    let is_it = |line: &str| line.contains("does not answer") && line.contains("--peer-tls");
+    until_true("replica 3 names the option", || cluster.log(3).lines().any(is_it)).await;
 }
 
 /// Restarts the replica with a certificate. It then serves both TLS and plain text.
