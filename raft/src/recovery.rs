@@ -10,7 +10,6 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use futures_util::stream;
 use openraft::storage::{RaftLogReader as _, RaftLogStorage as _, RaftStateMachine as _};
 use uuid::Uuid;
@@ -139,13 +138,13 @@ impl NewCluster {
         self.home.cluster
     }
 
-    /// The members of a stopped replica's cluster that still answer for that cluster.
-    pub async fn still_running<'s>(&self, stopped: &'s StoppedReplica) -> Vec<&'s Member> {
-        let probes = stopped.members.iter().map(|member| async move {
-            let answer = self.dialer.probe(&member.peer, PROBE_TIMEOUT).await;
-            answer.is_ok_and(|info| info.cluster == Some(stopped.cluster)).then_some(member)
-        });
-        join_all(probes).await.into_iter().flatten().collect()
+    /// Asks the replica at `address` for the uuid of its cluster. `None` means that it is empty.
+    ///
+    /// # Errors
+    /// Why it has not answered.
+    pub async fn cluster_at(&self, address: &str) -> Result<Option<Uuid>, String> {
+        let answer = self.dialer.probe(address, PROBE_TIMEOUT).await;
+        answer.map(|info| info.cluster).map_err(|error| error.with_advice())
     }
 
     /// Makes a voter of the replica that runs at `address`.

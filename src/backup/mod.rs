@@ -6,11 +6,13 @@
 //! | `file` | reads and downloads backups; tells other files from them; writes files whole or not at all |
 //! | `directory` | reads, prepares and replaces the data of a replica that does not run |
 //! | `restore` | `restore` and `force-new-cluster` |
+//! | `former_members` | makes sure that no member of the former cluster runs |
 //! | `export`, `import` | KV configuration and topics as JSON |
 
 mod directory;
 mod export;
 mod file;
+mod former_members;
 mod import;
 mod restore;
 
@@ -92,6 +94,9 @@ pub(crate) struct ForceNewCluster {
     /// The uuid of the old cluster, to confirm that it is to be replaced
     #[arg(long, value_name = "UUID")]
     confirm: Option<Uuid>,
+    /// Members that you know to be down, although something accepts connections at their addresses
+    #[arg(long, value_name = "N,...", value_delimiter = ',')]
+    assume_down: Vec<u64>,
     #[command(flatten)]
     first: FirstReplica,
 }

@@ -15,6 +15,7 @@ use signpost_raft::recovery::{NewCluster, PeerProblem, StoppedReplica};
 use tokio::time::{Instant, sleep};
 
 use super::directory::{self, StoppedDirectory};
+use super::former_members::check_nobody_runs;
 use super::{FirstReplica, ForceNewCluster, Restore, file};
 use crate::cli::Command;
 use crate::failure::{Failure, about};
@@ -52,9 +53,16 @@ pub(super) async fn force(options: &ForceNewCluster, format: Format) -> Result<(
              member. If there is none, use `signpost backup save --from-dir` and `restore`",
         ));
     }
-    check_nobody_runs(&plan.cluster, &former).await?;
+    check_nobody_runs(&plan.cluster, &former, &options.assume_down).await?;
     if options.confirm != Some(former.cluster) {
         output::complain(log_of(&former) + &risks_of(&former));
+        let locked = backup.locked_keys(plan.secrets_key_file.as_deref());
+        if let count @ 1.. = locked.map_err(Failure::usage)?.len() {
+            output::complain(format!(
+                "this replica cannot decrypt {count} of the signing keys: give it the cluster's secrets.key \
+                 (--secrets-key-file)"
+            ));
+        }
         if stopped.data_before(former.cluster).exists() {
             output::complain(
                 "an earlier force-new-cluster has made this cluster. If you have not started the replica since, just start it",
@@ -68,22 +76,6 @@ pub(super) async fn force(options: &ForceNewCluster, format: Format) -> Result<(
     let mut restored = plan.complete(&mut backup).await?;
     restored.former_data = Some(stopped.replace(&plan.cluster, &backup)?);
     Ok(output::answer(format, &restored, || log_of(&former) + &restored.lines())?)
-}
-
-/// A member that runs may still have a quorum, or a later log. And it would answer clients from the former history.
-async fn check_nobody_runs(cluster: &NewCluster, former: &StoppedReplica) -> Result<(), Failure> {
-    let running = cluster.still_running(former).await;
-    if running.is_empty() {
-        return Ok(());
-    }
-    let running =
-        running.iter().map(|it| format!("replica {} at {}", it.id, it.peer.escape_debug()));
-    Err(Failure::failed(format!(
-        "nothing is changed, because members of cluster {} still run: {}. If a majority of the voters has its disks, \
-         start these and nothing is lost. Otherwise stop all members, and force the new cluster where the log is latest",
-        former.cluster,
-        running.collect::<Vec<_>>().join(", ")
-    )))
 }
 
 /// How far the log of a stopped replica reaches.

@@ -8,6 +8,7 @@ use tokio::time::Instant;
 
 use super::{busy, files_in, lose_disk, on_replica, values};
 use crate::support::cluster::{Cluster, Settings};
+use crate::support::security::Certificates;
 
 async fn uuid(cluster: &Cluster, id: u64) -> String {
     let known = async || cluster.status(id).await?.cluster.ok_or("it has no cluster".to_owned());
@@ -101,4 +102,32 @@ async fn nothing_is_changed_unless_everything_is_ready() {
     fs::rename(cluster.data_dir(1), &aside).expect("moved");
     fs::rename(cluster.data_dir(2), cluster.data_dir(1)).expect("moved");
     refused(&force, "it belongs to replica 2").await;
+}
+
+#[tokio::test]
+async fn members_that_listen_but_do_not_answer_do_not_count_as_down() {
+    let (ours, foreign) = tokio::join!(Certificates::create(), Certificates::create());
+    let settings = Settings::default().allow(" WARN ").certified(&ours).option("peer-tls", "tls");
+    let cluster = Cluster::start(settings).await;
+    cluster.put("key", "v").await;
+    cluster.converged().await;
+    let force = format!("force-new-cluster --confirm {}", uuid(&cluster, 1).await);
+    cluster.kill(1);
+    let data = files_in(&cluster.data_dir(1));
+    let told = async |words: &str, parts: &[&str]| {
+        on_replica(&cluster, 1, words).await.exits(1, parts);
+    };
+    told(&format!("{force} --assume-down 2,3"), &["still run: replica 2"]).await;
+
+    cluster.pause(2).await;
+    cluster.kill(3);
+    told(&force, &["may still run:\nreplica 2 at", "--assume-down"]).await;
+    cluster.resume(2);
+    cluster.give_option(1, "tls-dir", foreign.dir("replica 1").display());
+    told(&force, &["may still run:\nreplica 2 at", "not from a trusted authority"]).await;
+    cluster.give_option(1, "peer-tls", "plain");
+    told(&format!("{force} --assume-down 3"), &["may still run:\nreplica 2 at", "--peer-tls"])
+        .await;
+    told("force-new-cluster --assume-down 2", &["add --confirm"]).await;
+    assert!(files_in(&cluster.data_dir(1)) == data);
 }
