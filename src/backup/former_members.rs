@@ -55,8 +55,8 @@ pub(super) async fn check_nobody_runs(
     if !unclear.is_empty() {
         return Err(Failure::failed(format!(
             "nothing is changed, because members of cluster {uuid} may still run:\n{unclear}\
-             Check the TLS options after `--`. If something else listens there, such as a proxy, make sure that the \
-             member is down, and name it in --assume-down"
+             Check the TLS options after `--`, and end processes that are frozen. If something else listens there, such \
+             as a proxy, make sure that the member is down, and name it in --assume-down"
         )));
     }
     Ok(())
