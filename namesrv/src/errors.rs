@@ -10,7 +10,7 @@ use signpost_remoting::response;
 use strum::IntoStaticStr;
 use uuid::Uuid;
 
-use crate::access::{AccessConflict, Denial, Identity};
+use crate::access::{AccessConflict, Identity};
 use crate::routes::command::{Claim, Refusal};
 use crate::routes::group::GroupRefusal;
 
@@ -151,9 +151,8 @@ impl ServiceError {
     }
 
     /// The rules do not allow this caller to make this call.
-    pub(crate) fn denied(identity: &Identity, call: &str, denial: &Denial) -> Self {
-        let is_known = *identity != Identity::Anonymous;
-        Self::Denied { why: denial.explain(identity, call), is_known }
+    pub(crate) fn denied(identity: &Identity, why: String) -> Self {
+        Self::Denied { why, is_known: *identity != Identity::Anonymous }
     }
 
     /// The answer was lost after the request may have taken effect.
@@ -328,13 +327,13 @@ impl ServiceError {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::access::Denial;
 
     #[test]
     fn each_error_has_its_status_and_a_remark_and_survives_forwarding() {
         let conflicts = ["superseded", "live-elsewhere", "stale", "moved", "other-history"];
         let highest = Claim { incarnation: 9, seq: 2 };
-        let denied =
-            |identity| ServiceError::denied(&identity, "REGISTER_BROKER", &Denial::Removed);
+        let denied = |identity| ServiceError::denied(&identity, "it was removed".into());
         let proved = Identity::Credential { name: "a".into(), proof: "key:ak".into() };
         for (error, status) in [
             (ServiceError::invalid("perm", "0 to 7"), 400),
@@ -370,7 +369,7 @@ mod tests {
     fn a_refused_caller_can_search_for_what_it_is_told() {
         let broker = Denial::Broker { cluster: Some("C".into()), name: "b".into() };
         let caller = Identity::Credential { name: "x".into(), proof: "key:ak".into() };
-        let refused = ServiceError::denied(&caller, "REGISTER_BROKER", &broker);
+        let refused = ServiceError::denied(&caller, broker.explain(&caller, "REGISTER_BROKER"));
         assert_eq!(refused.wire().code, response::NO_PERMISSION);
         let remark = refused.remark();
         assert!(remark.starts_with("access denied by Signpost: credential \"x\""), "{remark}");

@@ -133,12 +133,16 @@ async fn judge(service: &'static str, mut args: Vec<OsString>) -> Verdict {
             Ok(Settings { mut cli, values, .. }) => {
                 options.get_or_insert_with(|| values.clone());
                 let Some(problem) = problem_of(&mut cli.command, &mut found).await else {
-                    surroundings::look(&cli.command, &mut found).await;
+                    surroundings::look(&mut cli.command, &mut found).await;
                     break;
                 };
-                found.problems.push(problem.clone());
                 // A problem begins with the option's name.
                 let option = problem.split([' ', ':']).next().unwrap_or_default().trim_matches('`');
+                // A port lacks its certificate only because this check has left the wrong files out.
+                let lacks_files = refused.iter().any(|name: &String| name.starts_with("tls-"));
+                if !(lacks_files && option.ends_with("-tls")) {
+                    found.problems.push(problem.clone());
+                }
                 let is_in_file =
                     |one: &OptionValue| one.option == option && one.from == Source::File;
                 if !values.iter().any(is_in_file) || !refused.insert(option.to_owned()) {

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use itertools::Itertools as _;
 use rustix::fs::{Access, access};
 
 use super::Verdict;
@@ -14,7 +15,7 @@ use crate::serve::{broker, ip_versions, replica_config};
 use crate::units::{exact_duration, host_of, is_every_address, is_loopback, port_of};
 
 /// Adds to the verdict what it finds for this service.
-pub(super) async fn look(command: &Command, found: &mut Verdict) {
+pub(super) async fn look(command: &mut Command, found: &mut Verdict) {
     let data_dir = match command {
         Command::Namesrv(options) => {
             of_replica(options, found).await;
@@ -31,7 +32,7 @@ pub(super) async fn look(command: &Command, found: &mut Verdict) {
     }
 }
 
-async fn of_replica(options: &namesrv::NamesrvArgs, found: &mut Verdict) {
+async fn of_replica(options: &mut namesrv::NamesrvArgs, found: &mut Verdict) {
     let listens = [
         ("http-addr", &options.http_addr),
         ("peer-addr", &options.peer_addr),
@@ -48,8 +49,20 @@ async fn of_replica(options: &namesrv::NamesrvArgs, found: &mut Verdict) {
             ));
         }
     }
-    // If the replica's number is left open, the last entry of `peers` stands for its own.
-    found.warnings.extend(ip_versions::warnings(replica_config::listeners(options)).await);
+    let (mut listeners, own) = (replica_config::listeners(options), options.node_id);
+    if is_known {
+        found.warnings.extend(replica_config::wrong_host(options));
+    } else {
+        // The file may be that of any replica.
+        for id in Vec::from_iter(options.peers.iter().map(|peer| peer.id)) {
+            options.node_id = id;
+            listeners.extend(replica_config::listeners(options));
+        }
+        options.node_id = own;
+    }
+    let missed = ip_versions::warnings(listeners).await.into_iter();
+    // A warning begins with its option. One for each is enough, because the remedy is the same.
+    found.warnings.extend(missed.unique_by(|text| text.split(':').next().map(str::to_owned)));
     let count = options.peers.len();
     if !options.join && count > 0 && count.is_multiple_of(2) {
         found.warnings.push(format!(

@@ -68,6 +68,8 @@ pub(crate) async fn run(options: &BrokerArgs) -> Result<u8, Failure> {
         // A broker has no alarms, so a certificate problem is only logged.
         background.spawn(certificates::watch(keys, false, "this broker".to_owned(), drop));
     }
+    let advertised = config.advertise.as_ref().unwrap_or(&config.listen);
+    background.spawn(certificates::watch_host(security.clone(), advertised.clone()));
     background.spawn(options.access.clone().keep_token_fresh(names.clone()));
     let stop = stop::on_signals_or_stdin(options.process.exit_on_stdin_close)?;
     let _pid_file = options.process.pid_file.as_deref().map(pid_file::take).transpose()?;

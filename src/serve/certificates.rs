@@ -1,11 +1,15 @@
-//! Warns of certificates that are refused or soon will be. Open connections stay, so nothing else shows it in time.
+//! Warns of certificates that are refused or soon will be, and of a secrets key that was replaced. Open connections and
+//! the loaded key stay, so nothing else shows it in time.
 
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use chrono::{DateTime, Utc};
-use signpost_tls::TlsKeys;
+use signpost_namesrv::service::NameService;
+use signpost_raft::blocking::run_blocking;
+use signpost_tls::{PortSecurity, TlsKeys};
 
-use crate::units::utc_time;
+use crate::units::{host_of, is_every_address, utc_time};
 
 /// The warning begins this long before a certificate expires.
 const NOTICE: Duration = Duration::from_secs(30 * 24 * 3600);
@@ -42,6 +46,39 @@ pub(super) async fn watch(
             told = problem;
         }
         tokio::time::sleep(LOOK_INTERVAL).await;
+    }
+}
+
+/// Logs the warning of [`wrong_host`], once for each time that it becomes true.
+pub(super) async fn watch_host(port: PortSecurity, advertised: String) {
+    let mut was_wrong = false;
+    loop {
+        let warning = wrong_host(&port, &advertised);
+        if let Some(warning) = warning.as_ref().filter(|_| !was_wrong) {
+            tracing::warn!("{warning}");
+        }
+        was_wrong = warning.is_some();
+        tokio::time::sleep(LOOK_INTERVAL).await;
+    }
+}
+
+/// A warning if the certificate of a port is not for the host that clients are told. It is no alarm, because clients may
+/// use other names only, or may not check the host.
+pub(crate) fn wrong_host(port: &PortSecurity, advertised: &str) -> Option<String> {
+    let host = host_of(advertised);
+    (!is_every_address(host) && !port.keys()?.is_for_host(host)).then(|| {
+        format!(
+            "the certificate is not for the advertised host {host}, so clients that check it refuse it: make one with \
+             `signpost certs … --host {host}`"
+        )
+    })
+}
+
+/// Checks the file of the replica's secrets key, for as long as the future is polled.
+pub(super) async fn watch_secrets_key(service: Arc<NameService>) {
+    loop {
+        tokio::time::sleep(LOOK_INTERVAL).await;
+        run_blocking(|| service.check_secrets_key_file());
     }
 }
 
@@ -110,6 +147,22 @@ mod tests {
         let early = told(begins - Duration::from_secs(1)).expect("a notice");
         signpost_testkit::assert_contains(&early, &["not valid before 2027-01-15", "08:00"]);
         assert_eq!(told(begins), None);
+    }
+
+    #[test]
+    fn a_certificate_must_be_for_the_advertised_host() {
+        let keys = TestAuthority::new().keys(&["one.example", "*.pods.example", "::1"]);
+        let port = PortSecurity::Both(keys);
+        for fitting in
+            ["ONE.example:1", "one.example.:1", "a.pods.example:1", "[::1]:1", "0.0.0.0:1"]
+        {
+            assert_eq!(wrong_host(&port, fitting), None, "{fitting}");
+        }
+        for other in ["two.example", "127.0.0.1"] {
+            let warning = wrong_host(&port, &format!("{other}:1")).expect("a warning");
+            assert!(warning.contains(&format!("--host {other}")), "{warning}");
+            assert_eq!(wrong_host(&PortSecurity::Plain, other), None);
+        }
     }
 
     #[tokio::test(start_paused = true)]

@@ -9,7 +9,7 @@
 //! | --- | --- |
 //! | [`replica_config`] | from options to the configuration of a replica |
 //! | [`readiness`] | says in the log, and to systemd, when a start is over |
-//! | [`certificates`] | warns before certificates expire |
+//! | [`certificates`] | warns of certificates that expire or do not fit, and of a replaced secrets key |
 //! | [`data_dir_watch`] | notices that files of a running replica were removed |
 //! | [`ip_versions`] | warns of a listener that does not take the IP version of its clients |
 //! | [`open_files`] | raises the limit on open files, and divides it among the listeners |

@@ -173,10 +173,13 @@ pub(crate) async fn run(options: &NamesrvArgs) -> Result<u8, Failure> {
     let service = assembly.start_on(&replica);
     let (files, told) = (SledDisk::files(&options.data_dir.join(RAFT_DIR)), Arc::clone(&service));
     background.spawn(data_dir_watch::watch(files, move |problem| told.set_data_alarm(problem)));
+    background.spawn(certificates::watch_secrets_key(Arc::clone(&service)));
     if let Some(keys) = security.keys {
         service.call_brokers_with(keys.clone());
         background.spawn(keys.clone().keep_fresh());
         let owner = format!("replica {}", options.node_id);
+        let (http, advertised) = (security.http.clone(), http_advertise.clone());
+        background.spawn(certificates::watch_host(http, advertised));
         let told = Arc::clone(&service);
         let tell = move |problem| told.set_certificate_alarm(problem);
         background.spawn(certificates::watch(keys, peers_use_tls, owner, tell));

@@ -153,6 +153,12 @@ pub(crate) fn listeners(options: &NamesrvArgs) -> Vec<Listener> {
     listeners
 }
 
+/// A warning if the certificate of the HTTP port is not for its advertised host.
+pub(crate) fn wrong_host(options: &NamesrvArgs) -> Option<String> {
+    let (security, config) = (options.security.load().ok()?, raft_config(options).ok()?);
+    super::certificates::wrong_host(&security.http, &config.http_advertise)
+}
+
 /// The address that is advertised for a listener. Nobody can dial a wildcard host or port 0, so they count as not given:
 /// then the host is that of `own`, and the port is that of `listen`.
 fn advertised(given: Option<&str>, own: &str, listen: &str) -> String {

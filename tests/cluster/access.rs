@@ -6,7 +6,7 @@
 //! | `modes` | access control is switched on and off under load, and only callers without a credential notice |
 //! | `credentials` | `observe` lists what `enforced` refuses; revocation; no lockout; `chaos --observe` with credentials |
 //! | `to_tls` | a cluster goes from plain text to TLS only, replica by replica |
-//! | `bad_input` | unfinished handshakes, expired certificates, files that cannot be used |
+//! | `bad_input` | unfinished handshakes, expired certificates, files that cannot be used or do not fit |
 
 mod bad_input;
 mod credentials;

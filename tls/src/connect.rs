@@ -3,13 +3,13 @@
 use std::io;
 
 use rustls::AlertDescription;
-use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
 pub use tokio_rustls::client::TlsStream;
 
-use crate::address::{host_of, ip_of};
+use crate::address::host_of;
 use crate::keys::TlsKeys;
+use crate::names::server_name;
 pub use crate::verify::ServerCheck;
 
 /// Makes outgoing connections.
@@ -59,9 +59,7 @@ impl TlsClient {
         Io: AsyncRead + AsyncWrite + Unpin,
     {
         let config = self.keys.loaded().client(self.check).map_err(io::Error::other)?;
-        let host = host_of(address);
-        let host = ip_of(host).map_or_else(|| host.to_owned(), |ip| ip.to_string());
-        let name = ServerName::try_from(host).map_err(io::Error::other)?;
+        let name = server_name(host_of(address)).map_err(io::Error::other)?;
         TlsConnector::from(config).connect(name, io).await
     }
 }

@@ -6,18 +6,18 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
-use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::ServerCertVerifier as _;
+use rustls::client::{WebPkiServerVerifier, verify_server_name};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
-use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
+use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
 use crate::client_certificate::IfTrusted;
 use crate::files::{TlsError, TlsFiles, certificates, in_words, read_all, wrong};
-use crate::names::{dns_names, replica_name_in, validity_of};
+use crate::names::{dns_names, replica_name_in, server_name, validity_of};
 use crate::verify::{AnyClient, ServerAnywhere, ServerCheck, provider};
 
 /// How often the files are checked for changes.
@@ -123,6 +123,15 @@ impl TlsKeys {
     /// Whether there is a certificate to show.
     pub fn can_serve(&self) -> bool {
         self.0.load().server.is_some()
+    }
+
+    /// Whether there is a certificate that a client accepts as one of this host, if it trusts the authority.
+    pub fn is_for_host(&self, host: &str) -> bool {
+        let loaded = self.loaded();
+        let own = loaded.own.as_ref().and_then(|own| own.cert.first());
+        let own = own.and_then(|own| ParsedCertificate::try_from(own).ok());
+        own.zip(server_name(host).ok())
+            .is_some_and(|(own, name)| verify_server_name(&own, &name).is_ok())
     }
 
     /// Whether an authority is trusted.

@@ -3,11 +3,13 @@
 use std::ops::Range;
 use std::time::SystemTime;
 
-use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::pki_types::{CertificateDer, InvalidDnsNameError, ServerName};
 use x509_cert::Certificate;
 use x509_cert::der::{Decode as _, Encode as _};
 use x509_cert::ext::pkix::SubjectAltName;
 use x509_cert::ext::pkix::name::GeneralName;
+
+use crate::address::ip_of;
 
 /// Every replica's certificate has a name with this suffix. No host has one, because `signpost` is no top-level domain.
 const REPLICA_DOMAIN: &str = ".replica.signpost";
@@ -25,6 +27,11 @@ pub(crate) fn is_replica(name: &str) -> bool {
 /// The name that marks this certificate as a replica's, if it has one.
 pub(crate) fn replica_name_in(certificate: &CertificateDer<'_>) -> Option<ServerName<'static>> {
     dns_names(certificate).into_iter().find(|name| is_replica(name))?.try_into().ok()
+}
+
+/// The name that a certificate must have for this host. An IPv6 address may be in brackets.
+pub(crate) fn server_name(host: &str) -> Result<ServerName<'static>, InvalidDnsNameError> {
+    ip_of(host).map_or_else(|| host.to_owned(), |ip| ip.to_string()).try_into()
 }
 
 /// The DNS names of a certificate. The common name does not count: anybody may have chosen it.

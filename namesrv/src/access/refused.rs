@@ -37,10 +37,9 @@ struct Occurrences {
 }
 
 impl RefusedCalls {
-    /// Notes a call. `why` is only called if the reason is kept.
-    pub(crate) fn note(&mut self, key: CallKey, now: Instant, why: impl FnOnce() -> String) {
+    pub(crate) fn note(&mut self, key: CallKey, now: Instant, why: &str) {
         if let Some(known) = self.calls.get_mut(&key) {
-            (known.count, known.last, known.why) = (known.count + 1, now, why());
+            (known.count, known.last, known.why) = (known.count + 1, now, why.to_owned());
             return;
         }
         if self.calls.len() >= CALLS_MAX
@@ -50,7 +49,8 @@ impl RefusedCalls {
             self.forget_old(now);
         }
         if self.calls.len() < CALLS_MAX {
-            self.calls.insert(key, Occurrences { count: 1, first: now, last: now, why: why() });
+            self.calls
+                .insert(key, Occurrences { count: 1, first: now, last: now, why: why.to_owned() });
         }
     }
 
@@ -116,7 +116,7 @@ mod tests {
 
     fn note(refused: &mut RefusedCalls, host: u32, call: &'static str, now: Instant) {
         let key = (Identity::Anonymous, Some(IpAddr::from(host.to_be_bytes())), call.into());
-        refused.note(key, now, || format!("{call} is not allowed"));
+        refused.note(key, now, &format!("{call} is not allowed"));
     }
 
     #[test]

@@ -287,7 +287,8 @@ impl Proposer {
         })?;
         match &applied.outcome {
             RouteOutcome::Refused(Refusal::Denied(denial)) => {
-                Err(ServiceError::denied(&caller.identity, &caller.call, denial))
+                let why = denial.explain(&caller.identity, &caller.call);
+                Err(ServiceError::denied(&caller.identity, why))
             }
             _ => Ok(applied),
         }

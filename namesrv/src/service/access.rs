@@ -25,6 +25,8 @@ pub(crate) struct AccessControl {
     published: Arc<PublishedTables>,
     alarms: Arc<Alarms>,
     pub(crate) secrets: SigningSecrets,
+    /// What was wrong with the file of the secrets key when it was last read. The lock is held while the alarm is set.
+    file_problem: Mutex<Option<String>>,
     refused: Mutex<RefusedCalls>,
     /// Calls that were refused.
     pub(crate) denied: AtomicU64,
@@ -61,6 +63,16 @@ impl NameService {
         Ok(AdmittedCaller { service: Arc::clone(self), caller })
     }
 
+    /// Raises an alarm if the file of the secrets key has changed so that a restart would lose the signing secrets. The
+    /// key in use is that of the start, so nothing else shows this in time. It reads the file, and may block.
+    pub fn check_secrets_key_file(&self) {
+        let Some(file) = &self.config.remoting.secrets_key_file else { return };
+        let problem = self.access.secrets.problem_of_file(file);
+        let mut known = self.access.file_problem.lock();
+        *known = problem;
+        self.access.set_alarm(known.as_deref());
+    }
+
     /// The operator of this replica, for tests.
     #[cfg(test)]
     pub(crate) fn by_operator(self: &Arc<Self>) -> AdmittedCaller {
@@ -78,6 +90,7 @@ impl AccessControl {
             published,
             alarms,
             secrets: SigningSecrets::new(secrets_key),
+            file_problem: Mutex::default(),
             refused: Mutex::default(),
             denied: AtomicU64::new(0),
             observed: AtomicU64::new(0),
@@ -117,32 +130,27 @@ impl AccessControl {
                 Err(denial) => (denial, table.enforces(need)),
             }
         };
-        let why = || {
-            let why = denial.explain(identity, call);
-            doubt.map(|doubt| doubt.explain(call, &why)).unwrap_or(why)
-        };
+        let why = denial.explain(identity, call);
+        let why = doubt.map(|doubt| doubt.explain(call, &why)).unwrap_or(why);
         let counter = if is_enforced { &self.denied } else { &self.observed };
         counter.fetch_add(1, Ordering::Relaxed);
         if self.log_limit.allows() {
             let address = address.map(tracing::field::display);
             let verdict =
                 if is_enforced { "was refused" } else { "would be refused, if this were enforced" };
-            tracing::info!(address, why = why(), "a call {verdict}");
+            tracing::info!(address, why, "a call {verdict}");
         }
         // This list shows which calls would fail once the rules are enforced. `AdminAlways` is enforced already.
         if *need != Need::AdminAlways {
-            let key = (identity.clone(), address, call.to_owned());
-            self.refused.lock().note(key, Instant::now(), why);
+            let call = doubt.map_or_else(|| call.to_owned(), |doubt| doubt.listed_name(call));
+            self.refused.lock().note((identity.clone(), address, call), Instant::now(), &why);
         }
         if !is_enforced {
             return Ok(());
         }
-        Err(match (refusal(identity, need, call, &denial), doubt) {
+        Err(match (refusal(identity, need, why), doubt) {
             // Another replica may be able to check the signature, so the caller must not give up.
             (ServiceError::Denied { .. }, Some(Doubt::Unchecked(error))) => error.clone(),
-            (ServiceError::Denied { is_known, .. }, _) => {
-                ServiceError::Denied { why: why(), is_known }
-            }
             (error, _) => error,
         })
     }
@@ -153,7 +161,8 @@ impl AccessControl {
     /// The enforced rules forbid the call.
     pub(super) fn judge(&self, caller: &Caller, need: &Need<'_>) -> Result<(), ServiceError> {
         let judged = self.published.peek().tables.admit_caller(&caller.identity, need);
-        judged.map_err(|denial| refusal(&caller.identity, need, &caller.call, &denial))
+        let why = |denial: Denial| denial.explain(&caller.identity, &caller.call);
+        judged.map_err(|denial| refusal(&caller.identity, need, why(denial)))
     }
 
     /// Whether this identity may make the call. Unlike [`Self::judge`], it gives no reason for a refusal.
@@ -182,7 +191,11 @@ impl AccessControl {
             return;
         }
         self.secrets.update(|| Arc::clone(self.published.peek().tables.access()));
-        match self.secrets.problem() {
+        self.set_alarm(self.file_problem.lock().as_deref());
+    }
+
+    fn set_alarm(&self, file_problem: Option<&str>) {
+        match self.secrets.problem().or_else(|| file_problem.map(str::to_owned)) {
             Some(problem) => {
                 if self.alarms.raise(SECRETS_KEY, problem.clone()) {
                     tracing::warn!("{problem}");
@@ -193,11 +206,11 @@ impl AccessControl {
     }
 }
 
-fn refusal(identity: &Identity, need: &Need<'_>, call: &str, denial: &Denial) -> ServiceError {
+fn refusal(identity: &Identity, need: &Need<'_>, why: String) -> ServiceError {
     match (need, identity) {
         // The replica's admin token is always enough for these calls, and this error says so.
         (Need::AdminAlways, Identity::Anonymous) => ServiceError::Unauthorized,
-        _ => ServiceError::denied(identity, call, denial),
+        _ => ServiceError::denied(identity, why),
     }
 }
 

@@ -18,8 +18,7 @@ pub(crate) enum Doubt {
 }
 
 impl Doubt {
-    /// The name of a call whose sender is in doubt. Operators see it in the list of refused calls. An unknown AccessKey
-    /// is left out: anybody could fill that list with them.
+    /// The name of a call whose sender is in doubt. Operators see it in the history and in the list of refused calls.
     pub(crate) fn name(&self, call: &'static str, access_key: &str) -> Cow<'static, str> {
         let doubt = match self {
             Self::UnknownKey => return call.into(),
@@ -28,6 +27,15 @@ impl Doubt {
             Self::Unchecked(_) => "signature not checked",
         };
         format!("{call} ({doubt} of AccessKey {access_key})").into()
+    }
+
+    /// How the list of refused calls shows a call with this [`name`](Self::name). Calls with an unknown AccessKey get a row
+    /// beside the unsigned ones. The key is left out, because anybody could fill the list with keys.
+    pub(super) fn listed_name(&self, name: &str) -> String {
+        match self {
+            Self::UnknownKey => format!("{name} (unknown AccessKey)"),
+            _ => name.to_owned(),
+        }
     }
 
     /// Why this call is refused. `why` is what the rules say to an anonymous caller.

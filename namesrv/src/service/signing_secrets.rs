@@ -1,6 +1,7 @@
 //! The signing secrets of the access table in plain text, in the memory of one replica.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
@@ -47,6 +48,21 @@ impl SigningSecrets {
     /// Why this replica cannot decrypt all secrets.
     pub(super) fn problem(&self) -> Option<String> {
         self.decrypted.load().problem.clone()
+    }
+
+    /// Why a start with this file would not decrypt the secrets that this process decrypts.
+    pub(super) fn problem_of_file(&self, file: &Path) -> Option<String> {
+        let now = self.decrypted.load_full();
+        let key = SecretsKey::load(file);
+        let unusable = key.as_ref().err().cloned();
+        let then = Self::new(key.ok()).decrypt_all(Arc::clone(&now.table));
+        (now.problem.is_none() && then.problem.is_some()).then(|| {
+            let why = unusable.unwrap_or_else(|| format!("{} holds another key", file.display()));
+            format!(
+                "after a restart this replica could not decrypt the signing secrets ({why}): put back the key with \
+                 which it was started"
+            )
+        })
     }
 
     /// The key whose secret the table holds as `sealed`. `None` means that this replica cannot decrypt it.

@@ -264,7 +264,8 @@ pub(super) fn refusal(answer: &RemotingCommand) -> Option<String> {
     let advice = match answer.code {
         response::SUCCESS => return None,
         code if code == response::NO_PERMISSION || remark.starts_with(ACL_REFUSAL) => {
-            " (`signpost access broker-key` sets the key with which replicas call brokers)"
+            " (`signpost access broker-key` sets the key with which replicas call brokers; `signpost status` \
+             shows if a replica cannot decrypt it)"
         }
         _ => "",
     };

@@ -17,6 +17,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::{OPS, administered, set_mode};
+use crate::backup::on_replica;
 use crate::support::brokers::register;
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::program::{Ended, run, signpost};
@@ -198,4 +199,30 @@ async fn a_start_with_files_that_cannot_be_used_names_the_file_and_no_secret() {
     fs::remove_file(dir.join("tls.key")).expect("removed");
     fs::create_dir(dir.join("tls.key")).expect("made");
     start_is_refused("tls.key").await;
+}
+
+#[tokio::test]
+async fn files_that_fail_only_later_are_reported_at_once() {
+    let (certificates, foreign) = tokio::join!(Certificates::create(), Certificates::create());
+    let settings = Settings::single().certified(&certificates).allow(" WARN ");
+    let mut cluster = Cluster::upgraded(settings).await;
+    cluster.mint("key", "add tools --role admin --mint signing-key").await;
+    let key_of = |certificates: &Certificates| certificates.dir("replica 1").join("secrets.key");
+    fs::copy(key_of(&foreign), key_of(&certificates)).expect("copied");
+
+    let dir = certificates.issue("broker a").await.display().to_string();
+    let urls = cluster.namesrv().replace("http:", "https:");
+    let options = [("tls-dir", &*dir), ("namesrv", &*urls), ("advertise", "127.0.0.8:10911")];
+    let address = cluster.port();
+    let mut broker = cluster.start_broker("a", address, &options);
+    broker.says("not for the advertised host 127.0.0.8").await;
+    cluster.until_logged(1, "after a restart this replica could not decrypt").await;
+    broker.stop().await;
+
+    cluster.give_option(1, "http-advertise", "127.0.0.9:8876");
+    cluster.kill(1);
+    let asked = on_replica(&cluster, 1, "force-new-cluster").await;
+    asked.exits(1, &["cannot decrypt 1 of the signing keys"]);
+    cluster.launch(1);
+    cluster.until_logged(1, "not for the advertised host 127.0.0.9").await;
 }

@@ -7,6 +7,7 @@ use tempfile::TempDir;
 use super::addresses;
 use crate::rollout::read;
 use crate::support::program::run;
+use crate::support::security::Certificates;
 
 /// Writes a configuration file, and returns its path.
 fn written(dir: &TempDir, text: &str) -> String {
@@ -113,9 +114,30 @@ async fn what_is_left_open_hides_no_mistake_and_makes_none() {
         ended.exits(64, &[said]);
         assert!(!ended.stdout.contains("required argument"), "{ended:?}");
     }
-    let text = "[namesrv]\ncluster-id = \"c\"\npeers = \"1=[::1]:7876\"\n";
-    let ended = run(["config", "check", &written(&dir, text)], &[]).await;
+    let peers = "1=[::1]:7876,2=[::2]:7876,3=127.0.0.1:7876";
+    let text = format!("[namesrv]\ncluster-id = \"c\"\npeers = \"{peers}\"\n");
+    let ended = run(["config", "check", &written(&dir, &text)], &[]).await;
     assert_eq!(ended.stdout.matches("doubtful: peer-addr: ").count(), 1, "{ended:?}");
+}
+
+#[tokio::test]
+async fn a_certificate_of_another_host_is_doubtful_and_a_wrong_key_is_one_problem() {
+    let (dir, certificates) = (TempDir::new().expect("a directory"), Certificates::create().await);
+    let tls = certificates.dir("replica 1");
+    let check = async |host: &str| {
+        let text = format!(
+            "[namesrv]\ncluster-id = \"c\"\nnode-id = 1\npeers = \"1={host}:7876\"\ntls-dir = {tls:?}\n\
+             http-tls = \"tls\"\npeer-tls = \"tls\"\n"
+        );
+        run(["config", "check", &written(&dir, &text)], &[]).await
+    };
+    assert!(!check("127.0.0.1").await.ok().contains("advertised host"));
+    check("127.0.0.9").await.exits(0, &["not for the advertised host 127.0.0.9"]);
+    std::fs::copy(certificates.dir("replica 2").join("tls.key"), tls.join("tls.key"))
+        .expect("copied");
+    let ended = check("127.0.0.1").await;
+    ended.exits(64, &["not the key of the certificate"]);
+    assert!(!ended.stdout.contains("TLS needs a certificate"), "{ended:?}");
 }
 
 #[tokio::test]

@@ -1,7 +1,10 @@
 //! A caller is judged by the replica that it calls, by the leader, and when its write is applied.
 
+use std::path::Path;
+
 use signpost_api::{NewProof, SigningKey};
 use signpost_raft::replica::CallFuture;
+use signpost_testkit::assert_contains;
 use signpost_testkit::wait::until_true;
 
 use super::super::AdmittedCaller;
@@ -203,6 +206,31 @@ async fn signing_keys_need_the_same_secrets_key_on_all_replicas() {
         service.by_operator().change_access(removal_of_ops(), deadline).await.expect("removed");
         assert!(!service.alarms.stands(SECRETS_KEY), "there is nothing left to decrypt");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_secrets_key_file_that_a_restart_could_not_use_raises_an_alarm() {
+    let (pair, file) = (Pair::secured().await, secrets_key_file(1));
+    let (log, service) =
+        FakeLog::lead(3, |config| config.remoting.secrets_key_file = Some(file.path().into()));
+    let alarm_with = |source: &Path| {
+        std::fs::copy(source, file.path()).expect("copied");
+        service.check_secrets_key_file();
+        service.alarms.own_problems().concat()
+    };
+    assert_eq!(alarm_with(secrets_key_file(2).path()), "", "there is nothing to lose yet");
+
+    let key = SigningKey { access_key: "ak".into(), secret_key: "not-a-real-secret".into() };
+    let (key, deadline) = (NewProof::SigningKey(key), pair.leader.deadline());
+    ops(&pair.leader).add_proof("ops".into(), key, deadline).await.expect("added");
+    pair.leader_log.proposed().into_iter().for_each(|command| drop(log.apply(command)));
+    let alarm = alarm_with(secrets_key_file(2).path());
+    assert_contains(&alarm, &["after a restart", "holds another key"]);
+    assert!(service.access.signer("ak").is_ok(), "the key of the start stays in use");
+    assert_eq!(alarm_with(secrets_key_file(1).path()), "");
+    std::fs::remove_file(file.path()).expect("removed");
+    service.check_secrets_key_file();
+    assert!(service.alarms.stands(SECRETS_KEY));
 }
 
 /// A replica of the first release, which cannot read any of the new questions.

@@ -109,6 +109,20 @@ async fn the_key_that_mqadmin_is_shipped_with_reads_and_does_not_write() {
 }
 
 #[tokio::test]
+async fn calls_with_unknown_keys_are_listed_together_and_apart_from_unsigned_ones() {
+    let replica = SecuredReplica::trusting().await;
+    replica.set_mode(AccessMode::Observe, true).await;
+    for caller in ["unknown", "another unknown", ""] {
+        replica.ask(caller, put("value")).await;
+    }
+    let listed = replica.operator().refused_calls(true, replica.deadline()).await.expect("listed");
+    let rows = listed.refusals.iter();
+    let rows = rows.map(|row| (&*row.call, row.count, row.why.contains("no credential has")));
+    let expected = [("PUT_KV_CONFIG", 1, false), ("PUT_KV_CONFIG (unknown AccessKey)", 2, true)];
+    assert_eq!(Vec::from_iter(rows), expected);
+}
+
+#[tokio::test]
 async fn over_tls_signatures_and_certificates_tell_who_calls_and_plain_text_does_nothing() {
     let authority = TestAuthority::new();
     let security = PortSecurity::TlsOnly(authority.keys(&["127.0.0.1"]));
@@ -156,7 +170,8 @@ async fn a_replica_without_the_secrets_key_says_that_it_cannot_check_a_signature
     let read = replica.ask("admin", route("T")).await;
     assert_eq!(read.code, response::SUCCESS, "everybody may read");
     let answer = replica.ask("admin", write(code::DELETE_TOPIC_IN_NAMESRV)).await;
-    assert!(answer.remark.expect("a reason").contains("lacks the cluster's secrets key"));
+    let why = answer.remark.expect("a reason");
+    assert_contains(&why, &["lacks the cluster's secrets key", "`signpost status` names"]);
     assert!(replica.has_topic("T"));
     let told_to_register = replica.ask("of-a", write(code::QUERY_DATA_VERSION)).await;
     assert_eq!(told_to_register.ext.get("changed"), Some("true"));
