@@ -117,6 +117,8 @@ type ResponseSender = oneshot::Sender<Result<PeerResponse, CallError>>;
 
 struct Call {
     min_version: u16,
+    /// The error of a ping goes to the log, so it may have advice for operators. Other errors go to clients.
+    is_ping: bool,
     encoded: Vec<u8>,
     answer: ResponseSender,
 }
@@ -142,7 +144,8 @@ impl PeerCalls {
     ) -> Result<PeerResponse, CallError> {
         let encoded = encode(request).map_err(|error| CallError::NotSent(error.to_string()))?;
         let (answer, answered) = oneshot::channel();
-        let call = Call { min_version: request.min_version(), encoded, answer };
+        let is_ping = matches!(request, PeerRequest::Ping);
+        let call = Call { min_version: request.min_version(), is_ping, encoded, answer };
         let queue = self.queue(to, peer);
         let is_queued = match request {
             PeerRequest::Call(_) => queue.try_send(call).is_ok(),
@@ -179,18 +182,19 @@ impl PeerCalls {
 async fn send_queued(dialer: Dialer, to: NodeId, peer: Peer, mut calls: mpsc::Receiver<Call>) {
     while let Some(first) = calls.recv().await {
         let dialling = dialer.dial(to, &peer, Purpose::Call);
-        let why = match timeout(ROUND_TRIP_MAX * dialer.round_trips(), dialling).await {
+        let error = match timeout(ROUND_TRIP_MAX * dialer.round_trips(), dialling).await {
             Ok(Ok(frames)) => {
                 let broken = exchange(frames, first, &mut calls).await;
                 tracing::debug!(peer = to, error = ?broken, "a connection for calls ended");
                 continue;
             }
-            Ok(Err(error)) => error.with_advice(),
-            Err(_) => "dialling took too long".to_owned(),
+            Ok(Err(error)) => error,
+            Err(_) => io::Error::other("dialling took too long").into(),
         };
         // The calls that were queued meanwhile fail too, instead of waiting for another attempt.
         for call in iter::once(first).chain(iter::from_fn(|| calls.try_recv().ok())) {
-            call.answer.send(Err(CallError::NotSent(why.clone()))).ok();
+            let why = if call.is_ping { error.with_advice() } else { error.to_string() };
+            call.answer.send(Err(CallError::NotSent(why))).ok();
         }
     }
 }

@@ -19,7 +19,7 @@ const PING_INTERVAL: Duration = Duration::from_secs(1);
 const ANSWER_MAX: Duration = Duration::from_secs(3);
 
 /// At most this many different reasons are logged while a member is silent.
-const REASONS_MAX: usize = 4;
+const REASONS_MAX: usize = 16;
 
 pub(crate) async fn ping_members(core: Arc<Core>) {
     let mut ticks = interval(PING_INTERVAL);
@@ -128,7 +128,7 @@ mod tests {
             let pings = [(2, why.map_or(Ok(Duration::ZERO), |why: &str| Err(why.to_owned())))];
             assert_eq!(silent.news(&pings), Vec::from_iter(expected.map(|why| (2, why))));
         }
-        let logged: usize = (0..10).map(|n| silent.news(&[(3, Err(n.to_string()))]).len()).sum();
+        let logged: usize = (0..20).map(|n| silent.news(&[(3, Err(n.to_string()))]).len()).sum();
         assert_eq!(logged, REASONS_MAX);
     }
 }
