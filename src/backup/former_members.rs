@@ -16,10 +16,10 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// What is found at the address of a member.
 enum Found {
-    /// Nobody listens, or the replica there is empty or belongs to another cluster.
+    /// Nobody listens, or the replica there says that it is no member of that cluster.
     Gone,
     Running,
-    /// Something accepts connections, but does not say who it is, for this reason.
+    /// Something accepts connections, but fails or refuses the handshake, for this reason.
     Unclear(String),
 }
 

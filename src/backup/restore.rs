@@ -55,7 +55,7 @@ pub(super) async fn force(options: &ForceNewCluster, format: Format) -> Result<(
     }
     check_nobody_runs(&plan.cluster, &former, &options.assume_down).await?;
     if options.confirm != Some(former.cluster) {
-        output::complain(log_of(&former) + &risks_of(&former));
+        output::complain(log_of(&former) + &risks_of(&former, &options.assume_down));
         let locked = backup.locked_keys(plan.secrets_key_file.as_deref());
         if let count @ 1.. = locked.map_err(Failure::usage)?.len() {
             output::complain(format!(
@@ -93,10 +93,14 @@ pub(super) fn log_of(replica: &StoppedReplica) -> String {
     text
 }
 
-fn risks_of(former: &StoppedReplica) -> String {
+fn risks_of(former: &StoppedReplica, assumed_down: &[u64]) -> String {
     let others = former.members.iter().filter(|member| member.id != former.node_id);
     let silent = others.map(|it| {
-        format!("its member {} at {} is down or has lost its data\n", it.id, it.peer.escape_debug())
+        let state = match assumed_down.contains(&it.id) {
+            true => "is assumed to be down",
+            false => "is down or has lost its data",
+        };
+        format!("its member {} at {} {state}\n", it.id, it.peer.escape_debug())
     });
     silent.collect::<String>()
         + "writes that only other replicas have are lost, even if they were acknowledged; among them may be \

@@ -128,6 +128,6 @@ async fn members_that_listen_but_do_not_answer_do_not_count_as_down() {
     cluster.give_option(1, "peer-tls", "plain");
     told(&format!("{force} --assume-down 3"), &["may still run:\nreplica 2 at", "--peer-tls"])
         .await;
-    told("force-new-cluster --assume-down 2", &["add --confirm"]).await;
+    told("force-new-cluster --assume-down 2", &["is assumed to be down", "add --confirm"]).await;
     assert!(files_in(&cluster.data_dir(1)) == data);
 }
