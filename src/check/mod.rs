@@ -197,6 +197,7 @@ async fn problem_of(command: &mut Command, found: &mut Verdict) -> Option<String
                 config = serve::broker::prepare(options).await;
                 options.config.advertise = None;
             }
+            found.warnings.extend(config.iter().filter_map(serve::broker::Prepared::wrong_host));
             config.err().map(|why| why.message)
         }
         _ => None,

@@ -58,18 +58,26 @@ pub(crate) struct Prepared {
     dialer: Arc<dyn Dial>,
     /// What the port for clients speaks.
     security: PortSecurity,
+    /// The address that clients are told.
+    advertised: String,
+}
+
+impl Prepared {
+    /// A warning if the certificate is not for the advertised host.
+    pub(crate) fn wrong_host(&self) -> Option<String> {
+        certificates::wrong_host(&self.security, &self.advertised)
+    }
 }
 
 pub(crate) async fn run(options: &BrokerArgs) -> Result<u8, Failure> {
-    let Prepared { config, keys, names, dialer, security } = prepare(options).await?;
+    let Prepared { config, keys, names, dialer, security, advertised } = prepare(options).await?;
     let mut background = JoinSet::new();
     if let Some(keys) = keys {
         background.spawn(keys.clone().keep_fresh());
         // A broker has no alarms, so a certificate problem is only logged.
         background.spawn(certificates::watch(keys, false, "this broker".to_owned(), drop));
     }
-    let advertised = config.advertise.as_ref().unwrap_or(&config.listen);
-    background.spawn(certificates::watch_host(security.clone(), advertised.clone()));
+    background.spawn(certificates::watch_host(security.clone(), advertised));
     background.spawn(options.access.clone().keep_token_fresh(names.clone()));
     let stop = stop::on_signals_or_stdin(options.process.exit_on_stdin_close)?;
     let _pid_file = options.process.pid_file.as_deref().map(pid_file::take).transpose()?;
@@ -131,7 +139,7 @@ pub(crate) async fn prepare(options: &BrokerArgs) -> Result<Prepared, Failure> {
         .map_err(Failure::usage)?;
     names.set_token(options.access.token().map_err(Failure::usage)?);
     let BrokerConfig { listen, advertise, .. } = &options.config;
-    let advertise = match advertise {
+    let advertised = match advertise {
         Some(address) => address.clone(),
         None if is_every_address(host_of(listen)) => {
             let is_ipv4 = ip_of(host_of(listen)).is_some_and(|ip| ip.is_ipv4());
@@ -146,9 +154,10 @@ pub(crate) async fn prepare(options: &BrokerArgs) -> Result<Prepared, Failure> {
         }
         None => listen.clone(),
     };
-    let config = BrokerConfig { namesrv, advertise: Some(advertise), ..options.config.clone() };
+    let config =
+        BrokerConfig { namesrv, advertise: Some(advertised.clone()), ..options.config.clone() };
     config.check().map_err(Failure::usage)?;
-    Ok(Prepared { config, keys, names, dialer, security })
+    Ok(Prepared { config, keys, names, dialer, security, advertised })
 }
 
 /// The local address from which this machine reaches the name cluster. It is the one that RocketMQ's brokers

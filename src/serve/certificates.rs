@@ -68,8 +68,8 @@ pub(crate) fn wrong_host(port: &PortSecurity, advertised: &str) -> Option<String
     let host = host_of(advertised);
     (!is_every_address(host) && !port.keys()?.is_for_host(host)).then(|| {
         format!(
-            "the certificate is not for the advertised host {host}, so clients that check it refuse it: make one with \
-             `signpost certs … --host {host}`"
+            "the certificate is not for the advertised host {host}, so clients that check it refuse it: make another \
+             one with `signpost certs`, and add `--host {host}`"
         )
     })
 }

@@ -60,7 +60,7 @@ impl SigningSecrets {
             let why = unusable.unwrap_or_else(|| format!("{} holds another key", file.display()));
             format!(
                 "after a restart this replica could not decrypt the signing secrets ({why}): put back the key with \
-                 which it was started"
+                 which it was started, unless you are replacing it (docs/SECURITY.md, \"Another secrets key\")"
             )
         })
     }

@@ -133,6 +133,14 @@ async fn a_certificate_of_another_host_is_doubtful_and_a_wrong_key_is_one_proble
     };
     assert!(!check("127.0.0.1").await.ok().contains("advertised host"));
     check("127.0.0.9").await.exits(0, &["not for the advertised host 127.0.0.9"]);
+    let of_broker = certificates.issue("broker a").await;
+    for (host, is_wrong) in [("127.0.0.1", false), ("127.0.0.8", true)] {
+        let text = format!(
+            "[broker]\nnamesrv = \"127.0.0.1:8876\"\nadvertise = \"{host}:10911\"\ntls-dir = {of_broker:?}\n"
+        );
+        let ended = run(["config", "check", &written(&dir, &text)], &[]).await;
+        assert_eq!(ended.ok().contains("not for the advertised host"), is_wrong, "{host}");
+    }
     std::fs::copy(certificates.dir("replica 2").join("tls.key"), tls.join("tls.key"))
         .expect("copied");
     let ended = check("127.0.0.1").await;
