@@ -15,7 +15,7 @@ use signpost_raft::recovery::{NewCluster, PeerProblem, StoppedReplica};
 use tokio::time::{Instant, sleep};
 
 use super::directory::{self, StoppedDirectory};
-use super::former_members::check_nobody_runs;
+use super::former_members::FormerMembers;
 use super::{FirstReplica, ForceNewCluster, Restore, file};
 use crate::cli::Command;
 use crate::failure::{Failure, about};
@@ -25,6 +25,13 @@ use crate::{settings, units};
 
 /// The pause before a replica that has not answered is asked again.
 const ASK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// What an operator must know before confirming `force-new-cluster`.
+const RISKS: &str = "\
+    writes that only other replicas have are lost, even if they were acknowledged; among them may be revocations of \
+    credentials\n\
+    if another disk is left, use the one whose log has the highest term, and then the highest index\n\
+    no other replica may ever be started with its former data again";
 
 pub(super) async fn restore(options: &Restore, format: Format) -> Result<(), Failure> {
     let mut plan = RestorePlan::of(&options.first)?;
@@ -53,9 +60,9 @@ pub(super) async fn force(options: &ForceNewCluster, format: Format) -> Result<(
              member. If there is none, use `signpost backup save --from-dir` and `restore`",
         ));
     }
-    check_nobody_runs(&plan.cluster, &former, &options.assume_down).await?;
+    let members = FormerMembers::ask(&plan.cluster, &former, &options.assume_down).await?;
     if options.confirm != Some(former.cluster) {
-        output::complain(log_of(&former) + &risks_of(&former, &options.assume_down));
+        output::complain(log_of(&former) + &members.lines() + RISKS);
         let locked = backup.locked_keys(plan.secrets_key_file.as_deref());
         if let count @ 1.. = locked.map_err(Failure::usage)?.len() {
             output::complain(format!(
@@ -73,6 +80,7 @@ pub(super) async fn force(options: &ForceNewCluster, format: Format) -> Result<(
             former.cluster
         )));
     }
+    members.check_left_out(&plan.peers)?;
     let mut restored = plan.complete(&mut backup).await?;
     restored.former_data = Some(stopped.replace(&plan.cluster, &backup)?);
     Ok(output::answer(format, &restored, || log_of(&former) + &restored.lines())?)
@@ -91,22 +99,6 @@ pub(super) fn log_of(replica: &StoppedReplica) -> String {
         );
     }
     text
-}
-
-fn risks_of(former: &StoppedReplica, assumed_down: &[u64]) -> String {
-    let others = former.members.iter().filter(|member| member.id != former.node_id);
-    let silent = others.map(|it| {
-        let state = match assumed_down.contains(&it.id) {
-            true => "is assumed to be down",
-            false => "is down or has lost its data",
-        };
-        format!("its member {} at {} {state}\n", it.id, it.peer.escape_debug())
-    });
-    silent.collect::<String>()
-        + "writes that only other replicas have are lost, even if they were acknowledged; among them may be \
-           revocations of credentials\n\
-           if another disk is left, use the one whose log has the highest term, and then the highest index\n\
-           no other replica may ever be started with its former data again"
 }
 
 /// The replica from which a cluster is to begin, and that cluster.

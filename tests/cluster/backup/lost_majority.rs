@@ -3,7 +3,9 @@
 use std::fs;
 use std::time::Duration;
 
+use signpost_remoting::listen::bind;
 use signpost_testkit::wait::until;
+use tokio::net::TcpStream;
 use tokio::time::Instant;
 
 use super::{busy, files_in, lose_disk, on_replica, values};
@@ -105,7 +107,7 @@ async fn nothing_is_changed_unless_everything_is_ready() {
 }
 
 #[tokio::test]
-async fn members_that_listen_but_do_not_answer_do_not_count_as_down() {
+async fn silent_members_do_not_count_as_down() {
     let (ours, foreign) = tokio::join!(Certificates::create(), Certificates::create());
     let settings = Settings::default().allow(" WARN ").certified(&ours).option("peer-tls", "tls");
     let cluster = Cluster::start(settings).await;
@@ -121,13 +123,24 @@ async fn members_that_listen_but_do_not_answer_do_not_count_as_down() {
 
     cluster.pause(2).await;
     cluster.kill(3);
-    told(&force, &["may still run:\nreplica 2 at", "--assume-down"]).await;
+    let [second, third] = [2, 3].map(|id| format!("replica {id} at {}", cluster.peer(id)));
+    let silent = format!("{second} may still run: it accepts connections");
+    told("force-new-cluster", &[&silent, &format!("{third} is down"), "add --confirm"]).await;
+    told(&force, &["replica 2 does not answer", "leave it out of --peers"]).await;
+    cluster.give_option(1, "peers", format!("1={}", cluster.peer(1)));
+    told(&force, &["not in --peers", &silent, "--assume-down"]).await;
     cluster.resume(2);
     cluster.give_option(1, "tls-dir", foreign.dir("replica 1").display());
-    told(&force, &["may still run:\nreplica 2 at", "not from a trusted authority"]).await;
+    told(&force, &[&silent, "not from a trusted authority"]).await;
     cluster.give_option(1, "peer-tls", "plain");
-    told(&format!("{force} --assume-down 3"), &["may still run:\nreplica 2 at", "--peer-tls"])
-        .await;
+    told(&format!("{force} --assume-down 3"), &[&silent, "--peer-tls"]).await;
     told("force-new-cluster --assume-down 2", &["is assumed to be down", "add --confirm"]).await;
+
+    // A process that has been frozen for long has a full backlog, so the kernel drops further attempts to connect.
+    let _full = bind(cluster.peer(3)).and_then(|port| port.listen(0)).expect("a free port");
+    let _waiting = TcpStream::connect(cluster.peer(3)).await.expect("one has room");
+    let unreachable = format!("{third} may still run: it cannot be reached");
+    told(&format!("{force} --assume-down 2"), &[&unreachable]).await;
     assert!(files_in(&cluster.data_dir(1)) == data);
+    on_replica(&cluster, 1, &format!("{force} --assume-down 2,3")).await.ok();
 }
