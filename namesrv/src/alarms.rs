@@ -24,7 +24,7 @@ pub(crate) const GROUP_WITH_ONE_COPY: &str = "group-with-one-copy";
 pub(crate) const CERTIFICATE_ENDS: &str = "certificate-ends";
 /// Files of this replica's data directory have been removed while it runs.
 pub(crate) const DATA_MISSING: &str = "data-missing";
-/// This replica cannot decrypt the signing secrets, or could not after a restart.
+/// This replica cannot decrypt the signing secrets, or would not be able to after a restart.
 pub(crate) const SECRETS_KEY: &str = "secrets-key";
 
 /// Too few replicas answer this one, or no leader is elected.

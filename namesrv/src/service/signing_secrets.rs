@@ -59,8 +59,8 @@ impl SigningSecrets {
         (now.problem.is_none() && then.problem.is_some()).then(|| {
             let why = unusable.unwrap_or_else(|| format!("{} holds another key", file.display()));
             format!(
-                "after a restart this replica could not decrypt the signing secrets ({why}): put back the key with \
-                 which it was started, unless you are replacing it (docs/SECURITY.md, \"Another secrets key\")"
+                "after a restart this replica would not be able to decrypt the signing secrets ({why}): put back the \
+                 key with which it was started, unless you are replacing it (docs/SECURITY.md, \"Another secrets key\")"
             )
         })
     }

@@ -216,7 +216,7 @@ async fn files_that_fail_only_later_are_reported_at_once() {
     let address = cluster.port();
     let mut broker = cluster.start_broker("a", address, &options);
     broker.says("not for the advertised host 127.0.0.8").await;
-    cluster.until_logged(1, "after a restart this replica could not decrypt").await;
+    cluster.until_logged(1, "after a restart this replica would not be able to decrypt").await;
     broker.stop().await;
 
     cluster.give_option(1, "http-advertise", "127.0.0.9:8876");
