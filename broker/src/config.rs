@@ -69,7 +69,8 @@ pub struct BrokerConfig {
     /// Directory that only this broker uses, for messages, topics, groups, offsets and its incarnation number
     #[arg(long, value_name = "DIR")]
     pub data_dir: PathBuf,
-    /// How long this broker stays registered without a heartbeat [default: the name cluster's --lease-ttl]
+    /// How long this broker stays registered without a heartbeat [default: the name cluster's --lease-ttl].
+    /// With --replicate, a silent master is replaced after 10s, or after this time if it is given and shorter
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     pub lease_ttl: Option<Duration>,
     /// Take this name and id over from a live broker at another address

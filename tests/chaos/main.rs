@@ -69,7 +69,7 @@ const REQUIRED: [Required; 14] = [
 const REQUIRED_OF_MESSAGES: [Required; 4] = [
     ("faults", 20),
     ("fault: consumer killed", 3),
-    ("elections of a master", 2),
+    ("masters replaced", 2),
     ("sends acknowledged", 100),
 ];
 

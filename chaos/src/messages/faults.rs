@@ -155,10 +155,10 @@ impl Injector<'_> {
             Program::Broker(..) if self.processes.kind == Consumers => return "broker",
             Program::Broker(_, plan) => plan.remoting.to_string(),
         };
-        let Ok(Ok(told)) = timeout(ROLE_TIMEOUT, self.names.groups()).await else {
+        let Ok(Ok(groups)) = timeout(ROLE_TIMEOUT, self.processes.groups(self.names)).await else {
             return "broker";
         };
-        let is_master = told.value.groups.iter().any(|group| {
+        let is_master = groups.iter().any(|group| {
             group.members.iter().any(|one| group.master == Some(one.id) && one.address == address)
         });
         if is_master { "master" } else { "slave" }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::events::Event;
+use super::events::{Entry, Event};
 use super::{GROUP, MessageRun, MessageRunKind};
 use crate::checks::findings::{CheckResults, Judged};
 use crate::checks::messages;
@@ -30,7 +30,11 @@ const PROMISES: [(&str, &[&str], &str); 8] = [
         "offsets told by brokers",
     ),
     ("acknowledged progress is not lost", &["progress"], "offsets read back after a commit"),
-    ("no process ends by itself, and all serve again after the faults", &["recovery"], "faults"),
+    (
+        "no process ends by itself, and all brokers serve again after the faults",
+        &["recovery"],
+        "faults",
+    ),
 ];
 
 /// Judges a run.
@@ -54,8 +58,11 @@ pub fn judge(run: &MessageRun) -> Judgement {
         }
         MessageRunKind::BrokerFailover => {
             checks.push(("copies", messages::copies(logs)));
-            coverage.add("elections of a master", run.elections);
-            if run.elections == 0 {
+            for cause in run.elections.replacements() {
+                coverage.add("masters replaced", 1);
+                coverage.add(&format!("masters replaced: {cause}"), 1);
+            }
+            if run.elections.replacements().next().is_none() {
                 results.doubt("recovery", "no master was replaced");
             }
             ("progress", "a new master may have older progress than the former one")
@@ -66,6 +73,11 @@ pub fn judge(run: &MessageRun) -> Judgement {
             results.doubt(check, "there was nothing to judge");
         }
         results.add(check, found);
+    }
+    // The pull consumers' progress alone would give that check something to judge.
+    let is_progress = |entry: &Entry| matches!(&entry.event, Event::Progress { group, place } if group == GROUP && place.offset > 0);
+    if !history.iter().any(is_progress) {
+        results.doubt("skips", "no broker has told any progress of the consumer group");
     }
     if history.len() >= run.scenario.operations_max {
         results.doubt("recovery", HISTORY_FULL);

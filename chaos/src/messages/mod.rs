@@ -7,12 +7,14 @@
 //! | [`events`] | what producers and consumers were told, and what the logs hold in the end |
 //! | `processes` | replicas, brokers and consumers: start, kill, cut off |
 //! | [`faults`] | which faults strike a process, and when |
+//! | `elections` | which masters were replaced, and why |
 //! | `clients` | the producers, and the readers of progress |
 //! | [`consumer`] | the program of a consumer process, and its file of handled messages |
 //! | [`judge`] | its verdict |
 
 mod clients;
 pub mod consumer;
+mod elections;
 pub mod events;
 pub mod faults;
 pub mod judge;
@@ -32,6 +34,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::clients::{pull, send, watch_group};
 use self::consumer::{HandledFile, connect};
+use self::elections::Elections;
 use self::events::{Entry, Event, History, Logs};
 use self::faults::{Injector, Struck};
 use self::processes::Processes;
@@ -62,8 +65,7 @@ pub struct MessageRun {
     pub(crate) faults: Vec<Struck>,
     /// What the brokers hold in the end.
     logs: Logs,
-    /// Elections of masters, without the first one of each group.
-    elections: u64,
+    elections: Elections,
     /// The violations that were found during the run.
     violations: Vec<String>,
 }
@@ -167,8 +169,8 @@ async fn play(
             member.heard_ms.is_some_and(|ms| u128::from(ms) < quiet.elapsed().as_millis());
         is_fresh && member.max_offset == group.members[0].max_offset
     };
-    let elections = until(|| in_sync(processes, &names, is_level)).await;
-    let elections = elections.map_err(|why| violations.push(why)).unwrap_or(0);
+    violations.extend(until(|| in_sync(processes, &names, is_level)).await.err());
+    let elections = std::mem::take(&mut *processes.elections.lock());
     let (kind, logs) = (processes.kind, Logs::new());
     let mut network = processes.cluster.network.name().to_owned();
     if kind == MessageRunKind::BrokerFailover && !processes.can_cut_brokers() {
@@ -227,17 +229,16 @@ fn all_acknowledge(processes: &Processes, entries: &[Entry]) -> Result<(), Strin
     idle.map_or(Ok(()), |(_, broker)| Err(format!("{broker} acknowledges no send")))
 }
 
-/// Succeeds if all members of all groups are alive, in sync, and satisfy `also`. Returns the number of elections, without
-/// the first one of each group.
+/// Succeeds if all members of all groups are alive, in sync, and satisfy `also`.
 async fn in_sync(
     processes: &Processes,
     names: &Client,
     also: impl Fn(&GroupEntry, &GroupMember) -> bool,
-) -> Result<u64, String> {
+) -> Result<(), String> {
     if processes.kind == MessageRunKind::Consumers {
-        return Ok(0);
+        return Ok(());
     }
-    let groups = names.groups().await.map_err(|error| error.to_string())?.value.groups;
+    let groups = processes.groups(names).await.map_err(|error| error.to_string())?;
     let well = |group: &GroupEntry| {
         let is_well = |member: &&GroupMember| member.alive && member.in_sync && also(group, member);
         if group.problem.is_some() { 0 } else { group.members.iter().filter(is_well).count() }
@@ -246,7 +247,7 @@ async fn in_sync(
         let groups = serde_json::to_string(&groups).unwrap_or_default();
         return Err(format!("not all members are in sync: {groups}"));
     }
-    Ok(groups.iter().map(|group| u64::try_from(group.master_epoch - 1).unwrap_or(0)).sum())
+    Ok(())
 }
 
 /// Tries until it succeeds, or time is up.

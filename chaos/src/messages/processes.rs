@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use signpost_client::types::GroupEntry;
+use signpost_client::{CallError, Client};
 use signpost_local::Error;
 use signpost_local::plan::{ReplicaPlan, on_any_disk, options, replica_name};
 use signpost_local::process::{Process, signpost};
@@ -10,6 +12,7 @@ use signpost_raft::machine::NodeId;
 use tokio::sync::Mutex;
 
 use super::MessageRunKind;
+use super::elections::Elections;
 use crate::cluster::Cluster;
 use crate::network::shapes::between;
 use crate::network::{Network, Trouble};
@@ -58,6 +61,8 @@ pub(super) struct Processes {
     pub(super) addresses: [String; 2],
     /// The file in which consumers write down what they have handled.
     pub(super) handled: PathBuf,
+    /// The elections that [`Self::groups`] has seen.
+    pub(super) elections: parking_lot::Mutex<Elections>,
     /// Whom each node has been cut off from by its own fault.
     cuts: Mutex<BTreeMap<NodeId, Vec<NodeId>>>,
 }
@@ -92,7 +97,8 @@ impl Processes {
             targets.push(Target { name: format!("consumer-{number}"), program, node: None });
         }
         let (handled, cuts) = (request.dir.join("handled.jsonl"), Mutex::default());
-        Ok(Processes { kind, request, cluster, targets, addresses, handled, cuts })
+        let elections = parking_lot::Mutex::default();
+        Ok(Processes { kind, request, cluster, targets, addresses, handled, elections, cuts })
     }
 
     /// The name of each broker process, and its name in routes.
@@ -102,6 +108,13 @@ impl Processes {
 
     pub(super) fn consumers(&self) -> impl Iterator<Item = &Target> {
         self.targets.iter().filter(|one| matches!(one.program, Program::Consumer(_)))
+    }
+
+    /// Reads the groups of brokers, and notes their elections.
+    pub(super) async fn groups(&self, names: &Client) -> Result<Vec<GroupEntry>, CallError> {
+        let groups = names.groups().await?.value.groups;
+        self.elections.lock().note(&groups);
+        Ok(groups)
     }
 
     /// Only namespaces can cut off brokers, because proxies are only between the replicas.
@@ -118,8 +131,10 @@ impl Processes {
                 let mut own = on_any_disk();
                 own.insert("name".to_owned(), in_routes.clone());
                 if self.kind == MessageRunKind::BrokerFailover {
-                    // A silent master is given up after its lease, and a silent slave after the same time.
                     own.extend(options([("replicate", "sync"), ("slave-lag-max", "2s")]));
+                    // Without a ttl of its own, a silent master is replaced only after 10 s. No fault lasts so long.
+                    let ttl = format!("{}ms", self.request.scenario.lease_ttl_ms);
+                    own.insert("lease-ttl".to_owned(), ttl);
                     own.insert("ha-listen".to_owned(), plan.http.to_string());
                 }
                 local.start_broker(&plan.launcher, name, plan.remoting, own)?;
