@@ -230,6 +230,15 @@ mod tests {
         assert_eq!(run(&parse_args(&line), Format::Json).await.expect_err("lost").code, UNKNOWN);
     }
 
+    #[tokio::test]
+    async fn the_route_is_trusted_if_the_cluster_cannot_explain_it() {
+        let replica = FakeCluster::new(1);
+        replica.script(0, [Scripted::problem(404, ""), Scripted::problem(403, "")]);
+        let client = replica.client(signpost_client::Options::default());
+        assert!(is_read_only(&client, "t", "b").await.expect("the first release"));
+        is_read_only(&client, "t", "b").await.expect_err("any other error stops the import");
+    }
+
     #[test]
     fn slips_in_an_edited_file_are_refused_with_their_line() {
         assert_eq!(

@@ -1,4 +1,4 @@
-//! Members that start again at another address.
+//! Members that start again at another address, and addresses at which something else listens.
 
 use std::collections::BTreeMap;
 
@@ -6,6 +6,8 @@ use futures_util::FutureExt as _;
 use signpost_raft::config::Config;
 use signpost_raft::disk::simulated::SimulatedDisk;
 use signpost_raft::members::MemberError;
+use signpost_raft::replica::CallError;
+use signpost_testkit::wait;
 
 use crate::cluster::{Cluster, leader, new_port, propose, soon, until_all_read};
 
@@ -93,4 +95,24 @@ async fn an_address_alone_proves_nothing() {
     assert_eq!(member.expect("a member").peer, cluster.common.peers[&id]);
     propose(&nodes, "after").await;
     until_all_read(&nodes, &["before", "after"]).await;
+}
+
+/// The error of a call reaches clients, who can do nothing about the options of a replica.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_call_to_a_port_that_is_no_replica_fails_without_advice_for_operators() {
+    let (mut cluster, mut nodes) = Cluster::patient([1, 2, 3]).started().await;
+    until_all_read(&nodes, &["before"]).await;
+    nodes.pop().expect("the third").stop().await;
+    let port = cluster.listener(3).await;
+    port.set_nonblocking(true).expect("a socket");
+    let port = tokio::net::TcpListener::from_std(port).expect("a socket");
+    tokio::spawn(async move { while port.accept().await.is_ok() {} });
+    let why = wait::until("a call is not sent", || async {
+        match nodes[0].replica.call(3, Vec::new(), soon()).await {
+            Err(CallError::NotSent(why)) if !why.contains("refused") => Ok(why),
+            other => Err(format!("{other:?}")),
+        }
+    });
+    let why = why.await;
+    assert!(!why.contains("--peer"), "{why}");
 }
