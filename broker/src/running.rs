@@ -212,11 +212,11 @@ async fn close(service: Arc<Service>) {
 pub enum Exit {
     /// It was asked to stop.
     #[display("{}", match unregistered {
-        true => "stopped and unregistered",
+        true => "stopped; this process has left no registration behind",
         false => "stopped; the unregistration was not confirmed, so the registration expires",
     })]
     Stopped {
-        /// Whether the name cluster acknowledged that the registration is gone; else it expires.
+        /// Whether it never registered, or the name cluster acknowledged that the registration is gone; else it expires.
         unregistered: bool,
     },
     /// Another process holds this broker's identity.
