@@ -29,22 +29,13 @@ pub struct Failover {
 
 /// Counts the events of a run, by name.
 pub(crate) fn count(run: &Run) -> Counters {
-    let Evidence { operations, convergences, lifetimes, .. } = &run.evidence;
+    let Evidence { operations, lifetimes, .. } = &run.evidence;
     let done: Vec<&FaultRecord> = run.faults.iter().filter(|record| !record.failed).collect();
     let faults = |kinds: &[Kind], is: &dyn Fn(&FaultRecord) -> bool| {
         done.iter().filter(|record| kinds.contains(&record.kind) && is(record)).count() as u64
     };
     let all = |kinds: &[Kind]| faults(kinds, &|_| true);
-    // Whether another replica led, in a later term, before the fault was over or soon after.
-    let deposed = |record: &FaultRecord| {
-        record.is_on_leader()
-            && run.seen.role_changes.iter().any(|change| {
-                let (from, to) = (record.began, record.ended.unwrap_or(run.ended));
-                change.role == "leader"
-                    && (from..to + Duration::from_secs(3)).contains(&change.at)
-                    && record.leader.is_some_and(|(term, _)| change.term > term)
-            })
-    };
+    let deposed = |record: &FaultRecord| has_deposed(run, record);
     let calls = |is: fn(&Operation) -> bool| operations.iter().filter(|one| is(one)).count() as u64;
     let at_follower = |one: &Operation| {
         one.is_linearizable_read() && one.answer().is_some_and(|answer| answer.at_follower)
@@ -65,7 +56,7 @@ pub(crate) fn count(run: &Run) -> Counters {
         ("one-way cuts", all(&[Kind::MuteLeader, Kind::DeafLeader, Kind::DeafFollower])),
         ("flapping", all(&[Kind::Flapping])),
         ("snapshots installed on followers", snapshots_installed(run)),
-        ("full restarts", u64::from(convergences.len() > 1) + all(&[Kind::KillAll])),
+        ("full restarts", all(&[Kind::KillAll])),
         ("members replaced", all(&[Kind::ReplaceDead, Kind::ReplaceLeader, Kind::DiskDamaged])),
         ("expiries", expiries(run)),
         ("operations", operations.len() as u64),
@@ -80,6 +71,17 @@ pub(crate) fn count(run: &Run) -> Counters {
     let mut counts = Counters(counts.map(|(what, count)| (what.to_owned(), count)).into());
     done.iter().for_each(|record| counts.add(&format!("fault: {}", record.kind), 1));
     counts
+}
+
+/// Whether the fault struck the leader, and somebody led in a later term before the fault was over or soon after.
+fn has_deposed(run: &Run, record: &FaultRecord) -> bool {
+    let (from, to) = (record.began, record.ended.unwrap_or(run.ended));
+    record.is_on_leader()
+        && run.seen.role_changes.iter().any(|change| {
+            change.role == "leader"
+                && (from..to + Duration::from_secs(3)).contains(&change.at)
+                && record.leader.is_some_and(|(term, _)| change.term > term)
+        })
 }
 
 /// Counts installed snapshots. They show as indices with a command that a replica went past without applying them.
@@ -105,16 +107,16 @@ fn expiries(run: &Run) -> u64 {
 }
 
 /// The faults that take leadership away from the leader, each with the time until the next write went through.
-pub(crate) fn failovers(faults: &[FaultRecord], operations: &[Operation]) -> Vec<Failover> {
+pub(crate) fn failovers(run: &Run) -> Vec<Failover> {
     use Kind::{
         DeafLeader, KillLeader, MinorityLeader, MuteLeader, PauseLeader, RegisterStorm, Split,
     };
     const KINDS: [Kind; 7] =
         [KillLeader, PauseLeader, MinorityLeader, Split, MuteLeader, DeafLeader, RegisterStorm];
     let of_leader =
-        faults.iter().filter(|r| r.is_on_leader() && !r.failed && KINDS.contains(&r.kind));
+        run.faults.iter().filter(|r| !r.failed && KINDS.contains(&r.kind) && has_deposed(run, r));
     let first = of_leader.filter_map(|record| {
-        let writes = operations.iter().filter(|one| one.is_acknowledged_write());
+        let writes = run.evidence.operations.iter().filter(|one| one.is_acknowledged_write());
         let later = writes.filter(|one| one.began >= record.began);
         let took = later.map(|one| one.ended).min()? - record.began;
         Some(Failover { kind: record.kind, at: record.began, took })

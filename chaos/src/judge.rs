@@ -130,9 +130,18 @@ pub fn judge(run: &Run) -> Judgement {
     if run.scenario.soak {
         soaked(run, &growth, &mut results);
     }
+    let mut coverage = coverage::count(run);
+    // These checks pass without judging anything if the faults leave no quiet time.
+    for (check, what) in [
+        ("calm", "harmless faults that came alone"),
+        ("late", "silent brokers looked for in steady times"),
+        ("dead_brokers", "dead brokers looked for in steady times"),
+    ] {
+        coverage.add(what, results.judged.get(check).copied().unwrap_or(0));
+    }
     Judgement {
-        coverage: coverage::count(run),
-        failovers: coverage::failovers(&run.faults, operations),
+        coverage,
+        failovers: coverage::failovers(run),
         removal_times,
         growth: growth.last().copied(),
         ..Judgement::new(&CLAIMS, results, &not_made)

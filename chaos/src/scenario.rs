@@ -39,6 +39,7 @@ built_in![
     "logs",
     "addresses",
     "far",
+    "calm",
     "large",
     "soak",
 ];
@@ -124,7 +125,7 @@ pub struct Scenario {
         ("snapshot-every", "300"),
         ("log-keep", "30"),
         ("brake-share", "1.0"),
-        // So that rows go into sled while faults strike.
+        // So that rows go into sled while faults strike, at least in long runs and in storms.
         ("disk-cache", "4MiB"),
     ]))]
     pub options: BTreeMap<String, String>,
@@ -273,6 +274,14 @@ mod tests {
         }
         assert_eq!(short().count(), BUILT_IN.len() - LONG.len());
         assert!(Scenario::built_in("earthquake").is_none());
+    }
+
+    #[test]
+    fn every_kind_of_fault_is_in_a_short_scenario() {
+        let scenarios = short().filter_map(Scenario::built_in).flatten();
+        let named = Vec::from_iter(scenarios.flat_map(|scenario| scenario.faults));
+        let mut missing = FaultKind::ALL.iter().filter(|kind| !named.contains(&kind.to_string()));
+        assert_eq!(missing.next(), None);
     }
 
     #[test]

@@ -71,8 +71,8 @@ pub(crate) struct ChaosArgs {
     pub(crate) faults: Vec<String>,
     /// What the run consists of: a TOML file, or one that comes with the program: failover,
     /// five-replicas, pauses, partitions, one-way, bad-links, members, disks, storms, restarts,
-    /// snapshots, short-leases, departures, logs, addresses, far, large, soak; or all: each of them in
-    /// turn except large and soak, selected by the seed
+    /// snapshots, short-leases, departures, logs, addresses, far, calm, large, soak; or all: each of
+    /// them in turn except large and soak, selected by the seed
     #[arg(long, value_name = "NAME|FILE")]
     pub(crate) scenario: Option<String>,
     /// The number of embedded brokers; with broker-failover, of groups, which have two and three

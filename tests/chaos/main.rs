@@ -40,7 +40,7 @@ const SHORT_DURATION: &str = "8s";
 const AT_ONCE: usize = 2;
 /// The environment variable that sets the seed of the fault schedules.
 const SEED: &str = "SIGNPOST_CHAOS_SEED";
-const SCENARIOS: usize = 16;
+const SCENARIOS: usize = 17;
 /// The history of each scenario must have at least this many operations.
 const OPERATIONS_MIN: u64 = 2_000;
 /// How long a cluster is observed, and how many operations that history must have at least.
@@ -48,7 +48,7 @@ const OBSERVED_S: u64 = 5;
 const OBSERVED_MIN: usize = 50;
 
 /// What the scenarios must have covered together. With less, a pass would prove little.
-const REQUIRED: [Required; 14] = [
+const REQUIRED: [Required; 19] = [
     ("faults", 120),
     ("leader killed", 10),
     ("leader paused past its election time", 5),
@@ -56,7 +56,12 @@ const REQUIRED: [Required; 14] = [
     ("one-way cuts", 5),
     ("flapping", 3),
     ("snapshots installed on followers", 5),
-    ("full restarts", 2),
+    ("full restarts", 1),
+    ("fault: disk-damaged", 1),
+    ("fault: large-registration", 1),
+    ("harmless faults that came alone", 10),
+    ("silent brokers looked for in steady times", 5),
+    ("dead brokers looked for in steady times", 1),
     ("members replaced", 3),
     ("expiries", 50),
     ("unknown outcomes", 20),

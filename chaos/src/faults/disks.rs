@@ -113,7 +113,7 @@ pub(super) async fn damage(fault: &ActiveFault<'_>) -> Result<(), Error> {
             let words = tail(&cluster.local.log_path(node));
             format!("it noticed and stopped ({end}): {}", words.lines().last().unwrap_or_default())
         }
-        None => "the damage lay where nothing was read".to_owned(),
+        None => "it did not stop".to_owned(),
     };
     // Its data can no longer be trusted, whether it noticed the damage or not.
     cluster.kill(node).await;
@@ -125,20 +125,25 @@ pub(super) async fn damage(fault: &ActiveFault<'_>) -> Result<(), Error> {
     Ok(())
 }
 
-/// Overwrites places of the largest file, and returns its path.
+/// Overwrites places of one file, and returns its path. Small files are left alone, because they would grow.
 fn overwrite(dir: &Path, choice: u64) -> Result<PathBuf, Error> {
-    let mut largest: Option<(u64, PathBuf)> = None;
+    let mut files = Vec::new();
     for entry in fs::read_dir(dir)? {
         let path = entry?.path();
-        if path.is_file() {
-            largest = largest.max(Some((path.metadata()?.len(), path)));
+        let length = path.metadata()?.len();
+        if path.is_file() && length > PLACE_BYTES as u64 {
+            files.push((path, length));
         }
     }
-    let (length, path) = largest.ok_or_else(|| Error::new("there are no files to damage"))?;
-    let file = OpenOptions::new().write(true).open(&path)?;
+    if files.is_empty() {
+        return Err(Error::new("there are no files to damage"));
+    }
+    files.sort();
     let mut random = Random::fork(choice, 3);
+    let (path, length) = random.pick(&files).clone();
+    let file = OpenOptions::new().write(true).open(&path)?;
     for _ in 0..PLACES {
-        let at = random.below(length.saturating_sub(PLACE_BYTES as u64));
+        let at = random.below(length - PLACE_BYTES as u64);
         file.write_all_at(&[random.below(256) as u8; PLACE_BYTES], at)?;
     }
     file.sync_all()?;
@@ -150,7 +155,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_largest_file_is_damaged_and_keeps_its_length() {
+    fn a_file_that_is_large_enough_is_damaged_and_keeps_its_length() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         fs::write(dir.path().join("small"), [0; 10]).expect("written");
         fs::write(dir.path().join("large"), vec![0; 100_000]).expect("written");
