@@ -7,7 +7,7 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use signpost_chaos::checks::convergence::{Convergence, is_uniform};
+use signpost_chaos::checks::convergence::{Convergence, ReplicaState, is_uniform};
 use signpost_chaos::checks::findings::Violation;
 use signpost_chaos::checks::stock::{self, REFUSED, RemovalBounds, SILENT};
 use signpost_chaos::checks::{self, Evidence, agreement, leases};
@@ -219,6 +219,8 @@ impl Running {
         let audit = client.audit(begun + REST_WITHIN, begun + REST_AT_LAST);
         let (mut audit, mut is_answered) = (self.targets.spawn(audit), None);
         let deadline = begun + REST_AT_LAST + LAST_CALLS;
+        // Writes may go on, so replicas need only reach the highest index that one had when all knew the leader.
+        let (mut goal, mut is_caught_up) = (None, false);
         let failed = loop {
             self.step();
             if !self.is_time_to_look() {
@@ -226,6 +228,15 @@ impl Running {
             }
             let now = self.now();
             let replicas = self.targets.cluster.states();
+            if !is_caught_up && self.is_led(&replicas) {
+                let applied = || replicas.iter().map(|replica| replica.applied);
+                is_caught_up = applied().min() >= *goal.get_or_insert(applied().max());
+            }
+            if !is_caught_up && now > begun + REST_WITHIN {
+                break Some(
+                    "after ten election times not all replicas follow one leader and have its entries",
+                );
+            }
             let still =
                 now > begun + LAST_CALLS && replicas.len() == self.targets.cluster.members().len();
             is_answered = is_answered
@@ -241,6 +252,13 @@ impl Running {
         self.targets.counters.add("seconds until rest", (at - begun).as_secs());
         let failed = failed.map(str::to_owned);
         self.convergences.push(Convergence { when: when.to_owned(), at, failed, replicas });
+    }
+
+    /// Whether all members run, and name the same leader.
+    fn is_led(&self, replicas: &[ReplicaState]) -> bool {
+        let leader = self.targets.cluster.leader().map(|(_, leader)| leader);
+        replicas.len() == self.targets.cluster.members().len()
+            && replicas.iter().all(|replica| leader.is_some() && replica.leader == leader)
     }
 
     fn judge(self) -> Report {

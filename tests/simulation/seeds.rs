@@ -85,7 +85,7 @@ const LEAST_OF_EACH: [Required; 7] = [
 
 /// What the usual 128 seeds must have seen together. Effects are counted, not attempts: for example,
 /// a paused leader counts only if another replica led by the time it was resumed.
-const LEAST_OF_ALL: [Required; 42] = [
+const LEAST_OF_ALL: [Required; 45] = [
     ("operations", 100_000),
     ("faults", 2_000),
     ("leader changes", 1_000),
@@ -95,16 +95,19 @@ const LEAST_OF_ALL: [Required; 42] = [
     ("one-way cuts", 5),
     ("flapping", 3),
     ("snapshots installed", 5),
-    ("full restarts", 2),
+    // The runs themselves end with 192 of them.
+    ("full restarts", 250),
     ("lost members replaced", 3),
     ("live members replaced", 3),
-    ("disk faults that struck", 10),
+    ("failing write that struck", 50),
+    ("failing sync that struck", 50),
+    ("disk full that struck", 50),
     ("expiries", 50),
     ("unknown outcomes", 20),
     ("linearizable reads at followers", 5_000),
     ("leadership handed over", 5),
     ("silent brokers", 50),
-    ("fault: rolling restart", 10),
+    ("graceful stops", 300),
     ("fault: bridge", 10),
     ("fault: slow links", 10),
     ("fault: lossy links", 10),
@@ -123,6 +126,7 @@ const LEAST_OF_ALL: [Required; 42] = [
     ("elections: Silent", 10),
     ("elections: Restarted", 10),
     ("elections: Operator", 10),
+    ("elections with recorded logs", 200),
     ("fault: group member without its log", 50),
     ("messages that a group acknowledged", 10_000),
     ("access control enforced", 50),

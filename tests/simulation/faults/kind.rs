@@ -50,15 +50,15 @@ kinds! {
     /// Like `LeaderIsolated`, but for a follower.
     FollowerIsolated = "follower isolated", 50 .. 1500;
     /// What the leader sends to its peers is held back.
-    LeaderMute = "leader mute", 50 .. 1500;
+    LeaderMute = "leader mute", 50 .. 3000;
     /// What its peers send to the leader is held back.
-    LeaderDeaf = "leader deaf", 50 .. 1500;
+    LeaderDeaf = "leader deaf", 50 .. 3000;
     /// What its peers send to a follower is held back.
-    FollowerDeaf = "follower deaf", 50 .. 1500;
+    FollowerDeaf = "follower deaf", 50 .. 3000;
     /// A firewall rule closes and refuses the connections between the leader and one follower.
     FollowerRefused = "follower refused", 50 .. 1500;
     /// Leader and one follower do not reach each other; the other one reaches both.
-    Bridge = "bridge", 50 .. 1500;
+    Bridge = "bridge", 50 .. 3000;
     /// The leader is cut off and comes back, again and again.
     Flapping = "flapping", 1500 .. 3000;
     /// Everything between replicas takes long.

@@ -242,8 +242,8 @@ impl Faults {
             Course::Frozen(nodes) => nodes.into_iter().for_each(|node| world.thaw(node)),
             Course::BadLinks | Course::Flapping { .. } => world.net.repair(),
             Course::BadDisk(node, loss) => {
-                if cluster.heal(world, node, loss) || kind == FaultKind::SlowDisk {
-                    counters.add("disk faults that struck", 1);
+                if cluster.heal(world, node, loss) {
+                    counters.add(&format!("{} that struck", kind.name()), 1);
                 }
                 if kind != FaultKind::SlowDisk {
                     crate::logs::end_excuse(node);
@@ -256,7 +256,7 @@ impl Faults {
     /// Advances the active fault if it has several steps: flapping, or a rolling restart.
     fn go_on(&mut self, targets: &mut Targets) {
         let Some(active) = &mut self.active else { return };
-        let Targets { world, cluster, .. } = targets;
+        let Targets { world, cluster, counters, .. } = targets;
         let now = world.now();
         match &mut active.course {
             Course::Flapping { links, cut, next } if *next <= now => {
@@ -268,6 +268,7 @@ impl Faults {
             }
             Course::Rolling { left, stopping, next } => {
                 if let Some(id) = stopping.take_if(|id| !world.is_alive(*id)) {
+                    counters.add("graceful stops", 1);
                     cluster.restart(world, id);
                     *next = now + self.random.millis(ROLL_MS.0, ROLL_MS.1);
                 } else if stopping.is_none() && *next <= now {

@@ -149,6 +149,7 @@ pub(crate) fn check(truth: &Truth, logs: &Logs, counters: &mut Counters) -> Judg
         wrong.extend(why.map(|why| format!("at index {index} {why}: {before:?} became {after:?}")));
         if let Some(election) = after.elections.last().filter(|last| last.index == index) {
             counters.add(&format!("elections: {:?}", election.cause), 1);
+            counters.add("elections with recorded logs", (!after.logs.is_empty()).into());
             unrecorded.extend(after.logs.is_empty().then_some(after.master_epoch));
         }
         before = Some(Group::clone(after));
