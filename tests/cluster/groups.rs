@@ -180,7 +180,9 @@ async fn closed_connections_and_lost_replicas_replace_no_master_that_lives() {
     let _second = started(2, &cluster.name_servers()).await;
     first.set_in_sync(&[1, 2]).await;
     let stays = async || assert_eq!(group(&cluster, "an answer", |_| true).await.master_epoch, 1);
+    // The cut keeps the master from connecting again.
     proxy.cut();
+    proxy.close_all().await;
     throughout(Duration::from_secs(1), stays).await;
     cluster.kill(leader);
     throughout(Duration::from_secs(1), stays).await;

@@ -6,6 +6,7 @@ use signpost_testkit::wait::until_seen;
 
 use crate::support::brokers::register;
 use crate::support::cluster::{Cluster, Settings};
+use crate::support::http::get;
 use crate::support::load::Load;
 
 const LOG_KEEP: u64 = 50;
@@ -30,9 +31,14 @@ async fn a_follower_that_missed_more_than_the_log_holds_catches_up_under_load() 
         let purged = || cluster.metric(id, "signpost_log_purged_index");
         until_seen("the others have dropped what it lacks", purged, |index| *index > MISSED).await;
     }
-    cluster.start_replica(lagging).await;
     let (leader, _) = cluster.leader().await;
     let goal = cluster.status(leader).await.expect("a status").applied;
+    cluster.launch(lagging);
+    // Claim 3: it is asked while it still has its old tables.
+    let path = format!("/v1/routes/broker-0?consistency=local&min_index={goal}");
+    let asked = || get(cluster.http(lagging), &path);
+    let first = until_seen("it answers", asked, |answer| answer.status != 503).await;
+    assert!(first.index() >= Some(goal), "{first:?} is older than {goal}");
     // It catches up while writes go on.
     cluster.until_applied(goal).await;
     writers.stop().await;

@@ -103,11 +103,22 @@ async fn masters_are_killed_stopped_and_frozen_under_load_and_nothing_is_lost() 
                 "stopped" => master.process().terminate(),
                 _ => master.process().pause().await,
             }
-            flowing(slave.address, 1).await;
-            match cause {
-                "silent" => master.process().resume(),
-                "stopped" => assert!(master.process().ended().await.success()),
-                _ => {}
+            // The senders give up long before a frozen master wakes. This send waits for its answer.
+            let to = master.address.to_string();
+            let waiting = async {
+                let sent = client.invoke(&to, send(TOPIC, "", "late"), STEP_WITHIN);
+                if cause == "silent" { sent.await.ok() } else { None }
+            };
+            let replaced = async {
+                flowing(slave.address, 1).await;
+                if cause == "silent" {
+                    master.process().resume();
+                }
+            };
+            let (answer, ()) = tokio::join!(waiting, replaced);
+            assert_ne!(answer.map(|it| it.code), Some(response::SUCCESS), "no slave has copied it");
+            if cause == "stopped" {
+                assert!(master.process().ended().await.success());
             }
             if cause != "silent" {
                 master.start("");

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use itertools::Itertools as _;
 use signpost_client::types::ClusterStatus;
-use signpost_testkit::wait::{throughout, until, until_seen, until_true};
+use signpost_testkit::wait::{PATIENCE, throughout, until, until_seen, until_true};
 
 use crate::backup::on_replica;
 use crate::support::brokers::register;
@@ -23,27 +23,31 @@ async fn a_wiped_replica_cannot_vote_away_what_was_acknowledged() {
     // The third replica may ask the wiped one for its vote before the wiped one has exited.
     let cluster = Cluster::start(Settings::default().allow_refusals()).await;
     let (leader, [wiped, behind]) = cluster.roles().await;
-    // Acknowledged by the leader and the one that will be wiped; the third has not got it.
-    cluster.pause(behind).await;
+    // Acknowledged by the leader and the one that will be wiped. A paused replica would find the entry in its socket.
+    cluster.kill(behind);
     register(&cluster.client(), "broker-a", &["topic"], (1, 1)).await.expect("registered");
     cluster.kill(leader);
     cluster.kill(wiped);
     fs::remove_dir_all(cluster.data_dir(wiped)).expect("wiped");
-    // Until the third replica resumes, nobody can tell the wiped one that its id is taken.
-    cluster.resume(behind);
+    // Only the third replica can tell the wiped one that its id is taken.
+    cluster.launch(behind);
+    until("it answers", || cluster.status(behind)).await;
     cluster.launch(wiped);
     let mut refused = cluster.take(wiped);
-    assert_eq!(refused.ended().await.code(), Some(CANNOT_GO_ON), "{}", refused.log());
+    let nobody_leads = async || {
+        let status = cluster.status(behind).await.expect("it is up");
+        assert_ne!(status.role, "leader", "a majority lacks the registration: {status:?}");
+    };
+    let ended = tokio::select! {
+        ended = refused.ended() => ended,
+        _ = throughout(PATIENCE, &nobody_leads) => panic!("the wiped replica does not end"),
+    };
+    throughout(MANY_ELECTIONS, nobody_leads).await;
+    assert_eq!(ended.code(), Some(CANNOT_GO_ON), "{}", refused.log());
     let log = cluster.log(wiped);
     let last = log.lines().last().unwrap_or_default();
     let parts = [&format!("signpost cluster remove {wiped}"), "--join", "cluster add", "promote"];
     signpost_testkit::assert_contains(&last, &parts);
-    // The wiped replica and the third one would have been a majority that lacks the registration.
-    throughout(MANY_ELECTIONS, async || {
-        let status = cluster.status(behind).await.expect("it is up");
-        assert_ne!(status.role, "leader", "{status:?}");
-    })
-    .await;
     assert_eq!(cluster.get(behind, "/v1/routes/topic").await.status, 503);
 
     cluster.start_replica(leader).await;

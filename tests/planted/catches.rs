@@ -90,7 +90,7 @@ const fn by(bug: Bug) -> Option<Test> {
         ),
         Bug::WipedReplicaVotes => cluster(
             "wiped_replica::a_wiped_replica_cannot_vote_away_what_was_acknowledged",
-            "it ends: Elapsed",
+            "a majority lacks the registration",
         ),
     }
 }

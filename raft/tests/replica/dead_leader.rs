@@ -111,7 +111,8 @@ async fn one_follower_that_is_refused_replaces_nobody() {
     let cut_off = if id == 1 { 2 } else { 1 };
     cluster.networks[&cut_off].set(&cluster.common.peers[&id], Trouble::Refused);
     cluster.networks[&id].set(&cluster.common.peers[&cut_off], Trouble::Refused);
-    throughout(PATIENT_ELECTION_MIN, || async {
+    // The leader's lease runs out at the follower, and then its election timeout.
+    throughout(3 * PATIENT_ELECTION_MAX, || async {
         let now = lead.replica.status();
         assert_eq!((now.role, now.term), (Role::Leader, term));
         assert!(nodes.iter().all(|node| node.replica.status().term == term));
