@@ -227,7 +227,7 @@ async fn a_secrets_key_file_that_a_restart_could_not_use_raises_an_alarm() {
     let alarm = alarm_with(secrets_key_file(2).path());
     assert_contains(&alarm, &["after a restart", "holds another key"]);
     assert!(service.access.signer("ak").is_ok(), "the key of the start stays in use");
-    let name = NewProof::Certificate("ops.example".into());
+    let name = NewProof::Certificate("second.example".into());
     ops(&pair.leader).add_proof("ops".into(), name, deadline).await.expect("added");
     drop(log.apply(pair.leader_log.proposed().pop().expect("a command")));
     assert!(service.alarms.stands(SECRETS_KEY), "a change of the credentials does not end it");
