@@ -1,7 +1,6 @@
 //! Makes sure that no member of a cluster runs before `force-new-cluster` gives that cluster up. A member that runs may
 //! still have a quorum, or a later log. And it would answer clients from the former history.
 
-use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::time::Duration;
 
@@ -67,17 +66,17 @@ impl<'f> FormerMembers<'f> {
         self.0.iter().map(line).collect()
     }
 
-    /// Fails if a member may still run at an address that is not among the new cluster's `peers`. At those addresses an
+    /// Fails if a member may still run at an address that is not among those of the new cluster's `others`. At those an
     /// empty replica has to answer later, which proves that the member is gone.
-    pub(super) fn check_left_out(&self, peers: &BTreeMap<u64, String>) -> Result<(), Failure> {
-        let is_left_out = |member: &Member| !peers.values().any(|peer| *peer == member.peer);
+    pub(super) fn check_left_out(&self, others: &[&String]) -> Result<(), Failure> {
+        let is_left_out = |member: &Member| !others.contains(&&member.peer);
         let silent = self.0.iter().filter(|(_, found)| matches!(found, Found::Silent(_)));
         let lines: String = silent.filter(|(member, _)| is_left_out(member)).map(line).collect();
         if lines.is_empty() {
             return Ok(());
         }
         Err(Failure::failed(format!(
-            "nothing is changed, because a member that is not in --peers does not answer:\n{lines}\
+            "nothing is changed, because a member does not answer, and no other replica in --peers has its address:\n{lines}\
              Check the TLS options after `--`, and end processes that are frozen. If you know that the member does not \
              run, for example because its machine is lost, name it in --assume-down"
         )))

@@ -94,8 +94,8 @@ pub(crate) struct ForceNewCluster {
     /// The uuid of the old cluster, to confirm that it is to be replaced
     #[arg(long, value_name = "UUID")]
     confirm: Option<Uuid>,
-    /// Members that you know to be down. A member that is left out of --peers must be named here, unless
-    /// its host refuses the connection
+    /// Members that you know to be down. A member whose former address is not in --peers must be named
+    /// here, unless its host refuses the connection
     #[arg(long, value_name = "N,...", value_delimiter = ',')]
     assume_down: Vec<u64>,
     #[command(flatten)]

@@ -30,6 +30,7 @@ const ASK_INTERVAL: Duration = Duration::from_millis(100);
 const RISKS: &str = "\
     writes that only other replicas have are lost, even if they were acknowledged; among them may be revocations of \
     credentials\n\
+    a member that a firewall hides seems to be down, too: make sure that none runs\n\
     if another disk is left, use the one whose log has the highest term, and then the highest index\n\
     no other replica may ever be started with its former data again";
 
@@ -80,7 +81,8 @@ pub(super) async fn force(options: &ForceNewCluster, format: Format) -> Result<(
             former.cluster
         )));
     }
-    members.check_left_out(&plan.peers)?;
+    let others = plan.peers.iter().filter(|(id, _)| **id != former.node_id);
+    members.check_left_out(&Vec::from_iter(others.map(|(_, address)| address)))?;
     let mut restored = plan.complete(&mut backup).await?;
     restored.former_data = Some(stopped.replace(&plan.cluster, &backup)?);
     Ok(output::answer(format, &restored, || log_of(&former) + &restored.lines())?)

@@ -6,7 +6,7 @@ use std::time::Duration;
 use signpost_remoting::listen::bind;
 use signpost_testkit::wait::until;
 use tokio::net::TcpStream;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::{busy, files_in, lose_disk, on_replica, values};
 use crate::support::cluster::{Cluster, Settings};
@@ -127,8 +127,11 @@ async fn silent_members_do_not_count_as_down() {
     let silent = format!("{second} may still run: it accepts connections");
     told("force-new-cluster", &[&silent, &format!("{third} is down"), "add --confirm"]).await;
     told(&force, &["replica 2 does not answer", "leave it out of --peers"]).await;
-    cluster.give_option(1, "peers", format!("1={}", cluster.peer(1)));
-    told(&force, &["not in --peers", &silent, "--assume-down"]).await;
+    // This replica's own entry proves nothing, even if it has the member's address.
+    for own in [2, 1] {
+        cluster.give_option(1, "peers", format!("1={}", cluster.peer(own)));
+        told(&force, &["no other replica in --peers", &silent, "--assume-down"]).await;
+    }
     cluster.resume(2);
     cluster.give_option(1, "tls-dir", foreign.dir("replica 1").display());
     told(&force, &[&silent, "not from a trusted authority"]).await;
@@ -138,7 +141,8 @@ async fn silent_members_do_not_count_as_down() {
 
     // A process that has been frozen for long has a full backlog, so the kernel drops further attempts to connect.
     let _full = bind(cluster.peer(3)).and_then(|port| port.listen(0)).expect("a free port");
-    let _waiting = TcpStream::connect(cluster.peer(3)).await.expect("one has room");
+    // Replica 2 may take the only place first.
+    let _waiting = timeout(Duration::from_secs(1), TcpStream::connect(cluster.peer(3))).await;
     let unreachable = format!("{third} may still run: it cannot be reached");
     told(&format!("{force} --assume-down 2"), &[&unreachable]).await;
     assert!(files_in(&cluster.data_dir(1)) == data);
