@@ -77,9 +77,12 @@ pub fn judge(run: &Run) -> Judgement {
     let is_made = |check: &str| !not_made.contains_key(check);
     let steady = || steady(&run.seen.leaderships, &run.faults);
     results.judged.insert("digests", run.seen.compared);
+    // With longer election timeouts, a longer stall goes unseen.
+    let longer = run.scenario.election_timeout_max().unwrap_or_default();
+    let commit = COMMIT + (2 * longer).saturating_sub(UNSEEN_BREAK);
     if is_made("late") {
         let slack =
-            Duration::from_millis(2 * run.scenario.scan_interval_ms) + COMMIT + UNSEEN_BREAK;
+            Duration::from_millis(2 * run.scenario.scan_interval_ms) + commit + UNSEEN_BREAK;
         results.add("late", leases::late(operations, &steady(), slack));
     }
     results.judged.insert("logs", run.log_checks.len() as u64);
@@ -87,7 +90,7 @@ pub fn judge(run: &Run) -> Judgement {
     results.violations.extend(of_logs.map(|why| Violation::new("logs", why.as_str())));
     let mut removal_times = Vec::new();
     if is_made("dead_brokers") {
-        let (refused, silent) = (REFUSED + COMMIT, SILENT + COMMIT + UNSEEN_BREAK);
+        let (refused, silent) = (REFUSED + commit, SILENT + commit + UNSEEN_BREAK);
         let kills = run.faults.iter().filter(|fault| fault.kind == FaultKind::KillAll);
         let all_stopped = kills.map(|fault| fault.began).collect();
         let bounds = RemovalBounds { steady: steady(), all_stopped, refused, silent };

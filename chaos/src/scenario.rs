@@ -234,6 +234,12 @@ impl Scenario {
     pub(crate) fn lease_ttl(&self) -> Duration {
         Duration::from_millis(self.lease_ttl_ms)
     }
+
+    /// The replicas' longest election timeout, if the scenario sets it.
+    pub(crate) fn election_timeout_max(&self) -> Option<Duration> {
+        let (_, max) = self.options.get("election-timeout")?.split_once("..")?;
+        signpost_options::parse_duration(max).ok()
+    }
 }
 
 /// What is to be run, and where.

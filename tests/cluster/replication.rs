@@ -116,7 +116,7 @@ async fn masters_are_killed_stopped_and_frozen_under_load_and_nothing_is_lost() 
                 }
             };
             let (answer, ()) = tokio::join!(waiting, replaced);
-            assert_ne!(answer.map(|it| it.code), Some(response::SUCCESS), "no slave has copied it");
+            assert_ne!(answer.map(|it| it.code), Some(response::SUCCESS), "from a replaced master");
             if cause == "stopped" {
                 assert!(master.process().ended().await.success());
             }

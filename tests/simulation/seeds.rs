@@ -95,7 +95,7 @@ const LEAST_OF_ALL: [Required; 45] = [
     ("one-way cuts", 5),
     ("flapping", 3),
     ("snapshots installed", 5),
-    // The runs themselves end with 192 of them.
+    // 192 of these are the runs' final restarts, not faults.
     ("full restarts", 250),
     ("lost members replaced", 3),
     ("live members replaced", 3),

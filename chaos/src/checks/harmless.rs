@@ -11,7 +11,7 @@ use crate::history::{Call, Operation, Read, ReadTarget, RoleChange};
 /// How long it may take until the next write goes through, on a busy machine.
 const GAP_MAX: Duration = Duration::from_secs(2);
 /// Writes wait while a large registration is replicated and applied, and all replicas share one machine here. So the
-/// gap may be a second longer for this many of its bytes.
+/// gap may be a second longer for this many of its bytes, and at least by one second.
 const BYTES_PER_SECOND: u64 = 16 * 1024 * 1024;
 /// A read must take less than this during a large registration.
 const READ_MAX: Duration = Duration::from_secs(1);
@@ -55,7 +55,7 @@ pub(crate) fn check(
         let (gap, at) = longest_gap(&written, from, until);
         let mut large = faults.iter().filter(|other| other.kind == FaultKind::LargeRegistration);
         let is_beside_large = large.any(|other| other.overlaps(at, at + gap));
-        let more_s = if is_beside_large { large_bytes / BYTES_PER_SECOND } else { 0 };
+        let more_s = if is_beside_large { (large_bytes / BYTES_PER_SECOND).max(1) } else { 0 };
         if gap > GAP_MAX + Duration::from_secs(more_s) {
             complain(format!("no write went through for {gap:?} from {at:?} on"));
         }

@@ -74,7 +74,7 @@ pub fn judge(run: &MessageRun) -> Judgement {
         }
         results.add(check, found);
     }
-    // The pull consumers' progress alone would give that check something to judge.
+    // `skips` must not pass on the pull consumers' progress alone.
     let is_progress = |entry: &Entry| matches!(&entry.event, Event::Progress { group, place } if group == GROUP && place.offset > 0);
     if !history.iter().any(is_progress) {
         results.doubt("skips", "no broker has told any progress of the consumer group");
