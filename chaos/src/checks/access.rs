@@ -45,8 +45,11 @@ pub(super) fn check(truth: &Truth, operations: &[Operation], first_replicas: u64
     // Before the first intruder's call, some replicas may not know all credentials yet.
     let since = intruders().map(|one| one.began).min();
     // A replica that was added later lacks them too, until it has caught up. Clients ask another one then.
-    let others =
-        operations.iter().filter(|one| !one.is_by_intruder() && one.replica <= first_replicas);
+    // The load balancer, which has the number 0, may lead to such a replica.
+    let has_grown = operations.iter().any(|one| one.replica > first_replicas);
+    let judged_replicas = u64::from(has_grown)..=first_replicas;
+    let others = operations.iter().filter(|one| !one.is_by_intruder());
+    let others = others.filter(|one| judged_replicas.contains(&one.replica));
     for one in others.filter(|one| one.is_denied() && since.is_some_and(|since| since <= one.began))
     {
         violations.push(format!("this client may do what it was refused:\n    {}", one.line()));

@@ -106,5 +106,12 @@ fn who_may_write_must_not_be_refused() {
     let at_fifth = [intruder.clone(), Operation { replica: 5, ..at(30) }];
     assert_eq!(check(&truth(&[]), &at_fifth, 5).violations.len(), 1, "the cluster began with five");
     assert_eq!(found(Vec::new(), &at_fifth), (0, 1), "that replica has joined later");
+    let balanced = [Operation { replica: 0, ..at(30) }];
+    assert_eq!(found(Vec::new(), &[&at_fifth[..1], &balanced].concat()), (1, 1));
+    assert_eq!(
+        found(Vec::new(), &[&at_fifth[..], &balanced].concat()),
+        (0, 1),
+        "it may lead there"
+    );
     assert_eq!(found(Vec::new(), &[intruder, at(10)]), (0, 1), "access control was being set up");
 }
