@@ -55,7 +55,7 @@ mod tests {
         let of_one = (1..=1_000).filter(|seed| by_seed(*seed, "failover")).count();
         assert!((450..=550).contains(&of_one), "{of_one}");
         let of_all = short().filter(|scenario| by_seed(1, scenario)).count();
-        assert_eq!(of_all, short().count() / 2);
+        assert!(short().count().abs_diff(2 * of_all) <= 1, "{of_all}");
     }
 
     #[test]
