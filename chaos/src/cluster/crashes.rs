@@ -1,17 +1,19 @@
-//! Notices the processes that end by themselves or panic, although no fault explains it.
+//! Notices the processes that end by themselves, panic or do not stop, although no fault explains it.
 
 use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader};
 use std::os::unix::process::ExitStatusExt as _;
-use std::time::Instant;
+use std::time::Duration;
 
-use signpost_local::cluster::STOP_GRACE;
 use signpost_local::plan::{ProcessName, replica_name};
 use signpost_local::process::{Process, describe_exit};
+use tokio::time::Instant;
 
 use super::{Cluster, Expected};
 
 const SIGTERM: i32 = 15;
+/// How long a process may take to stop. The systemd units and the compose file in `deploy/` allow as much.
+const STOP_MAX: Duration = Duration::from_secs(30);
 
 impl Cluster {
     /// Kills a process with SIGKILL. If it has ended before, that is a crash.
@@ -20,13 +22,18 @@ impl Cluster {
         self.local.kill(name).await;
     }
 
-    /// Stops a process with SIGTERM. Returns how it ended, if it ran. If it fails meanwhile, that is a crash.
+    /// Stops a process with SIGTERM. Returns how it ended, if it ran. If it fails or hangs meanwhile, that is a crash.
     pub(crate) async fn stop_process(&self, name: impl Into<ProcessName> + Copy) -> Option<String> {
         self.reap(name);
         let (mut process, begun) = (self.local.take(name)?, Instant::now());
-        let end = process.stop(STOP_GRACE).await?;
-        // A process that has just started does not handle the signal yet, and one that takes too long is killed.
-        if !end.success() && end.signal() != Some(SIGTERM) && begun.elapsed() < STOP_GRACE {
+        // A paused process cannot handle the signal, and the fault that has paused it cannot find it any more.
+        let _ = process.resume();
+        let end = process.stop(STOP_MAX).await?;
+        if begun.elapsed() >= STOP_MAX && !end.success() {
+            let (name, log) = (process.name(), process.log_tail());
+            self.crashes.lock().push(format!("{name} did not stop within {STOP_MAX:?}:\n{log}"));
+        } else if !end.success() && end.signal() != Some(SIGTERM) {
+            // A process that has just started does not handle the signal yet.
             self.record_crash(&process, &describe_exit(end));
         }
         Some(describe_exit(end))
@@ -89,18 +96,52 @@ impl Cluster {
 
 #[cfg(test)]
 mod tests {
+    use std::path::Path;
+
     use signpost_local::Error;
     use signpost_local::cluster::START_TIMEOUT;
 
     use super::*;
     use crate::scenario::RunRequest;
 
+    /// A cluster whose processes fail as soon as they are started.
+    async fn cluster_in(dir: &Path) -> Result<Cluster, Error> {
+        let (program, dir, scenario) = ("false".into(), dir.to_owned(), Default::default());
+        let request = RunRequest { scenario, seed: 1, program, dir, inside: false };
+        Cluster::prepare(&request, false).await
+    }
+
+    /// Starts a shell in place of `broker-a`. It runs `on_term` when it gets SIGTERM.
+    async fn start_shell(cluster: &Cluster, on_term: &str) -> Result<(), Error> {
+        let mut shell = std::process::Command::new("sh");
+        let up = format!("up with '{on_term}'");
+        let script = format!("trap '{on_term}' TERM; echo \"{up}\"; while sleep 0.1; do :; done");
+        shell.args(["-c", &script]);
+        let mut broker = Process::start("broker-a", shell, &cluster.local.log_path("broker-a"))?;
+        broker.until_logged(&up, START_TIMEOUT).await?;
+        cluster.local.put_back(broker);
+        Ok(())
+    }
+
+    #[tokio::test]
+    async fn a_process_that_does_not_stop_is_found_and_a_paused_one_stops() -> Result<(), Error> {
+        let temporary = tempfile::tempdir()?;
+        let cluster = cluster_in(temporary.path()).await?;
+        start_shell(&cluster, "exit 0").await?;
+        cluster.local.pause("broker-a").await?;
+        assert_eq!(cluster.stop_process("broker-a").await.as_deref(), Some("stopped as asked"));
+        start_shell(&cluster, "").await?;
+        tokio::time::pause();
+        cluster.stop().await;
+        let found = cluster.crashes_and_panics()?;
+        assert!(found.len() == 1 && found[0].starts_with("broker-a did not stop"), "{found:?}");
+        Ok(())
+    }
+
     #[tokio::test]
     async fn every_crash_and_panic_is_found_unless_a_fault_explains_it() -> Result<(), Error> {
-        let (temporary, scenario) = (tempfile::tempdir()?, Default::default());
-        let (program, dir) = ("false".into(), temporary.path().to_owned());
-        let request = RunRequest { scenario, seed: 1, program, dir, inside: false };
-        let cluster = Cluster::prepare(&request, false).await?;
+        let temporary = tempfile::tempdir()?;
+        let cluster = cluster_in(temporary.path()).await?;
         cluster.expected(2, |replica| replica.ends_allowed = 1);
         for id in cluster.nodes() {
             cluster.start_replica(id, None).await?;
@@ -109,11 +150,7 @@ mod tests {
         cluster.stop_replica(1).await;
         cluster.kill(2).await;
         cluster.kill(3).await;
-        let mut shell = std::process::Command::new("sh");
-        shell.args(["-c", "trap 'exit 1' TERM; echo up; while sleep 0.1; do :; done"]);
-        let mut broker = Process::start("broker-a", shell, &cluster.local.log_path("broker-a"))?;
-        broker.until_logged("up", START_TIMEOUT).await?;
-        cluster.local.put_back(broker);
+        start_shell(&cluster, "exit 1").await?;
         cluster.stop().await;
         for id in [2, 3] {
             fs::write(cluster.local.log_path(id), b"\xff\nthread 'a' panicked at b.rs:1:1:\n")?;
