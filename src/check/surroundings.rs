@@ -49,6 +49,7 @@ async fn of_replica(options: &mut namesrv::NamesrvArgs, found: &mut Verdict) {
             ));
         }
     }
+    found.warnings.extend(replica_config::missing_secrets_key(options));
     let (mut listeners, own) = (replica_config::listeners(options), options.node_id);
     if is_known {
         found.warnings.extend(replica_config::wrong_host(options));

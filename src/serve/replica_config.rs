@@ -159,6 +159,18 @@ pub(crate) fn wrong_host(options: &NamesrvArgs) -> Option<String> {
     super::certificates::wrong_host(&security.http, &config.http_advertise)
 }
 
+/// A warning if the replica has a certificate but no secrets key, which `signpost certs` always puts beside it.
+pub(crate) fn missing_secrets_key(options: &NamesrvArgs) -> Option<String> {
+    let expected = options.security.tls.certificate_dir()?.join(SECRETS_KEY_FILE);
+    options.security.load().ok()?.secrets_key_file.is_none().then(|| {
+        format!(
+            "secrets-key-file: {} is missing, so this replica cannot check or make signatures; if \
+             the cluster has signing keys, copy that file from another replica",
+            expected.display()
+        )
+    })
+}
+
 /// The address that is advertised for a listener. Nobody can dial a wildcard host or port 0, so they count as not given:
 /// then the host is that of `own`, and the port is that of `listen`.
 fn advertised(given: Option<&str>, own: &str, listen: &str) -> String {

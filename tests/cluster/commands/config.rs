@@ -121,7 +121,7 @@ async fn what_is_left_open_hides_no_mistake_and_makes_none() {
 }
 
 #[tokio::test]
-async fn a_certificate_of_another_host_is_doubtful_and_a_wrong_key_is_one_problem() {
+async fn another_host_and_a_missing_secrets_key_are_doubtful_and_a_wrong_key_is_one_problem() {
     let (dir, certificates) = (TempDir::new().expect("a directory"), Certificates::create().await);
     let tls = certificates.dir("replica 1");
     let check = async |host: &str| {
@@ -131,8 +131,10 @@ async fn a_certificate_of_another_host_is_doubtful_and_a_wrong_key_is_one_proble
         );
         run(["config", "check", &written(&dir, &text)], &[]).await
     };
-    assert!(!check("127.0.0.1").await.ok().contains("advertised host"));
+    assert!(!check("127.0.0.1").await.ok().contains("doubtful"));
     check("127.0.0.9").await.exits(0, &["not for the advertised host 127.0.0.9"]);
+    fs::remove_file(tls.join("secrets.key")).expect("removed");
+    check("127.0.0.1").await.exits(0, &["doubtful: secrets-key-file: ", "secrets.key is missing"]);
     let of_broker = certificates.issue("broker a").await;
     for (host, is_wrong) in [("127.0.0.1", false), ("127.0.0.8", true)] {
         let text = format!(
