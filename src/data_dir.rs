@@ -2,10 +2,19 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
 use tempfile::TempDir;
 
 use crate::failure::{Failure, about_option};
+
+/// The temporary directory of this process. No command makes more than one.
+static TEMPORARY: OnceLock<PathBuf> = OnceLock::new();
+
+/// The temporary directory that would stay if this process ended now.
+pub(crate) fn left_behind() -> Option<&'static Path> {
+    TEMPORARY.get().map(PathBuf::as_path).filter(|dir| dir.exists())
+}
 
 /// A directory that the user has named, or a temporary one that is removed when this is dropped.
 pub(crate) struct DataDir {
@@ -21,6 +30,7 @@ impl DataDir {
             return Ok(Self { path: std::path::absolute(dir)?, temporary: None });
         }
         let dir = tempfile::Builder::new().prefix(&format!("signpost-{command}-")).tempdir()?;
+        let _ = TEMPORARY.set(dir.path().to_owned());
         Ok(Self { path: dir.path().to_owned(), temporary: Some(dir) })
     }
 

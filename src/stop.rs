@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::Level;
 
 use crate::failure::CUT_SHORT;
-use crate::logging;
+use crate::{data_dir, logging, output};
 
 /// A command that logs only warnings says that it is stopping if that takes longer than this.
 const QUIET_STOP_MAX: Duration = Duration::from_secs(2);
@@ -33,6 +33,10 @@ pub(crate) fn on_signals() -> io::Result<CancellationToken> {
             });
         }
         select(pin!(terminate.recv()), pin!(interrupt.recv())).await;
+        // It cannot be removed now, because the child processes write to it until they have stopped.
+        if let Some(dir) = data_dir::left_behind() {
+            output::complain(format!("the temporary data is left in {}", dir.display()));
+        }
         logging::end(None);
         std::process::exit(i32::from(CUT_SHORT));
     });

@@ -1,11 +1,12 @@
 //! `signpost dev` does what its output promises.
 
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use std::path::Path;
 use std::process::Command;
 use std::sync::atomic::{AtomicU16, Ordering};
 
 use rustix::process::{Pid, Signal, kill_process};
-use signpost_testkit::wait::{until, until_seen};
+use signpost_testkit::wait::{until, until_seen, until_true};
 use tempfile::TempDir;
 
 use crate::support::cluster::{MachineGuard, share_machine};
@@ -104,6 +105,27 @@ async fn what_was_started_again_as_told_stops_with_it() {
     let left = std::fs::read_dir(site.dir.path()).expect("a directory").flatten();
     let left: Vec<_> = left.filter(|entry| entry.path().is_dir()).collect();
     assert!(left.is_empty(), "the temporary data is removed: {left:?}");
+}
+
+#[tokio::test]
+async fn a_second_signal_ends_it_at_once_and_it_names_the_data_that_is_left() {
+    let site = Site::new().await;
+    let mut dev = site.dev(&[]).await;
+    // A frozen broker holds up the graceful stop.
+    let frozen = pid_of(&dev.log(), "broker-b");
+    kill_process(frozen, Signal::STOP).expect("it runs");
+    dev.terminate();
+    dev.says("stopping …").await;
+    dev.terminate();
+    let ended = dev.ended().await;
+    // The kernel may have ended it, as a stopped process that has lost its parent.
+    let _ = kill_process(frozen, Signal::CONT);
+    assert_eq!(ended.code(), Some(130));
+    let log = dev.log();
+    let left = log.lines().find_map(|line| line.strip_prefix("the temporary data is left in "));
+    assert!(Path::new(left.expect("it is named")).join("logs").is_dir(), "{log}");
+    let is_closed = |port: &u16| TcpStream::connect(site.at(*port)).is_err();
+    until_true("its children stop by themselves", || PORTS.iter().all(is_closed)).await;
 }
 
 #[tokio::test]
