@@ -56,9 +56,9 @@ struct Cli {
 enum System {
     /// Our brokers under Signpost
     Ours,
-    /// Stock 5.5.0 brokers under Signpost
+    /// Stock 5.5.1 brokers under Signpost
     Mixed,
-    /// Stock 5.5.0 brokers under three stock controllers, with a stock name server
+    /// Stock 5.5.1 brokers under three stock controllers, with a stock name server
     Stock,
     /// Our brokers under Signpost, measured by a stock Java producer that reads its routes every 30 s
     Java,

@@ -41,7 +41,7 @@ fn wall_clock(test: &str) -> Option<WallClock> {
     let (library, file) = (directory.path().join("clock.so"), directory.path().join("clock"));
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/support/clock.c");
     let mut compiler = Command::new("cc");
-    compiler.args(["-shared", "-fPIC", "-o"]).arg(&library).arg(source).arg("-ldl");
+    compiler.args(["-std=c23", "-shared", "-fPIC", "-o"]).arg(&library).arg(source).arg("-ldl");
     assert!(compiler.status().expect("a C compiler").success());
     std::fs::write(&file, "0").unwrap();
     let mut again = Command::new(std::env::current_exe().unwrap());

@@ -56,7 +56,7 @@ impl Need {
             ),
             Need::Java => (
                 &[&["java", "-version"], &["javac", "-version"], &["mvn", "-version"]],
-                "it needs a JDK (17 or newer) and Maven (`apt install default-jdk-headless maven`)",
+                "it needs a JDK (25 or newer) and Maven (3.10 or newer)",
             ),
             Need::Namespaces => (
                 &[

@@ -3,7 +3,7 @@
 //!
 //! | file | shows |
 //! | --- | --- |
-//! | `brokers` | 5.5.0 signs and 4.9.7 shows a certificate: each registers under its own name and under no other, from `open` to `enforced` and back; producers and consumers of both versions work meanwhile, with and without a signature |
+//! | `brokers` | 5.5.1 signs and 4.9.7 shows a certificate: each registers under its own name and under no other, from `open` to `enforced` and back; producers and consumers of both versions work meanwhile, with and without a signature |
 //! | `tools` | `mqadmin` reads with the key that RocketMQ ships, writes with an administrator's, and is told what is wrong; the same over TLS, with and without certificates |
 
 mod brokers;

@@ -100,7 +100,7 @@ async fn followers_come_and_go(cluster: &Cluster) {
     cluster.converged().await;
 }
 
-/// Stock brokers, 4.9.7 and 5.5.0, reach the replicas through one load balancer. They stay in the routes while they
+/// Stock brokers, 4.9.7 and 5.5.1, reach the replicas through one load balancer. They stay in the routes while they
 /// live, though the load balancer closes all their connections. They leave when they are killed, stopped or frozen,
 /// also while a replica is down. The same for scripted brokers, and quicker: `tests/cluster/when_brokers_leave.rs`.
 #[tokio::test]

@@ -74,7 +74,7 @@ async fn no_send_fails_and_no_live_broker_leaves() {
     // Each new leader has given every lease its whole ttl. Only now can one end for want of renewals.
     sleep(TTL + Duration::from_secs(2)).await;
     watch.stop().await;
-    for (version, clients) in [("5.5.0", &new), ("4.9.7", &old)] {
+    for (version, clients) in [("5.5.1", &new), ("4.9.7", &old)] {
         let heard = clients.heard();
         eprintln!("{version}: {} sent", heard.sent.len());
         assert!(heard.failed.is_empty(), "{version}: {:#?}", heard.failed);

@@ -1,4 +1,4 @@
-//! Stock Apache RocketMQ on a name cluster of three real processes: brokers 5.5.0 and 4.9.7, Java
+//! Stock Apache RocketMQ on a name cluster of three real processes: brokers 5.5.1 and 4.9.7, Java
 //! producers and push consumers, and `mqadmin`, unmodified, from Maven.
 //!
 //! ```text
@@ -6,7 +6,7 @@
 //! SIGNPOST_INTEROP_LONG=1 cargo long-tests failovers    leaders killed for two minutes
 //! ```
 //!
-//! Needs a JDK (17 or newer) and Maven, and a quarter of an hour; the jars are fetched once. The tests run one after the
+//! Needs JDK 25, Maven 3.10, and a quarter of an hour; the jars are fetched once. The tests run one after the
 //! other, each while it has the machine to itself. As in the cluster suite, each also fails on an
 //! unexpected warning of a replica, on one that ends by itself, and on journals that disagree.
 //!

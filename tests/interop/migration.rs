@@ -1,8 +1,8 @@
 //! A live installation follows docs/MIGRATION.md: from stock name servers to Signpost, and back. Name servers, brokers
-//! and clients are of 5.5.0 and of 4.9.7, one of each. No send fails after the client's own retries, and each consumer
+//! and clients are of 5.5.1 and of 4.9.7, one of each. No send fails after the client's own retries, and each consumer
 //! group receives every message.
 //!
-//! A broker reads `namesrvAddr` again every two minutes. 5.5.0 can be set to do so each second, and is moved while it
+//! A broker reads `namesrvAddr` again every two minutes. 5.5.1 can be set to do so each second, and is moved while it
 //! runs. 4.9.7 cannot: it is restarted once, and keeps both lists from then on.
 
 use std::collections::BTreeSet;

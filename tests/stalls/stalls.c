@@ -20,11 +20,11 @@
 #include <unistd.h>
 
 // Lines that follow each other within this time are delayed once, so that the log does not fall ever further behind.
-#define BURST_MS 20
+constexpr long BURST_MS = 20;
 // A thread pauses for at most a tenth of its time, so that tests under load still end.
-#define TIME_PER_PREEMPTION 10
+constexpr long TIME_PER_PREEMPTION = 10;
 // This many pauses may come in a row before that limit applies.
-#define PREEMPTIONS_IN_ADVANCE 10
+constexpr long PREEMPTIONS_IN_ADVANCE = 10;
 
 // The C library's function of this name. It is looked up at first use, because other libraries start before this one.
 #define ORIGINAL(name) ({ static typeof(name) *_Atomic found; found ? found : (found = dlsym(RTLD_NEXT, #name)); })
@@ -36,14 +36,14 @@ static unsigned setting(const char *name, unsigned fallback) {
     return value ? (unsigned)atoi(value) : fallback;
 }
 
-__attribute__((constructor)) static void read_settings(void) {
+[[gnu::constructor]] static void read_settings() {
     stall_ms = setting("STALL_MS", 400);
     stall_percent = setting("STALL_PERCENT", 5);
     preempt_ms = setting("PREEMPT_MS", 5);
     preempt_percent = setting("PREEMPT_PERCENT", 30);
 }
 
-static long now_ms(void) {
+static long now_ms() {
     struct timespec now;
     clock_gettime(CLOCK_MONOTONIC, &now);
     return now.tv_sec * 1000 + now.tv_nsec / 1000000;
@@ -68,7 +68,7 @@ static int sync_slowly(long call, int file) {
 
 // Follows a call that may have woken another thread or process, and returns that call's result.
 static long preempt_after(long result) {
-    static __thread long paid_off_at;
+    static thread_local long paid_off_at;
     int error = errno;
     long now = now_ms(), cost = preempt_ms * TIME_PER_PREEMPTION;
     if (paid_off_at < now + cost * PREEMPTIONS_IN_ADVANCE && random_below(100) < preempt_percent) {
@@ -84,8 +84,8 @@ int fsync(int file) { return sync_slowly(SYS_fsync, file); }
 int fdatasync(int file) { return sync_slowly(SYS_fdatasync, file); }
 
 ssize_t write(int file, const void *bytes, size_t count) {
-    static __thread char thread[16];
-    static __thread long stalled_at;
+    static thread_local char thread[16];
+    static thread_local long stalled_at;
     if (!thread[0]) {
         prctl(PR_GET_NAME, thread);
     }
@@ -113,7 +113,7 @@ int posix_spawnp(pid_t *pid, const char *program, const posix_spawn_file_actions
         pause_for(preempt_ms);
         _exit(0);
     }
-    while (holder > 0 && waitpid(holder, NULL, 0) < 0 && errno == EINTR) {}
+    while (holder > 0 && waitpid(holder, nullptr, 0) < 0 && errno == EINTR) {}
     return ORIGINAL(posix_spawnp)(pid, program, actions, attributes, words, environment);
 }
 
@@ -126,7 +126,7 @@ int pthread_cond_signal(pthread_cond_t *condition) {
 long syscall(long call, ...) {
     long words[6];
     va_list given;
-    va_start(given, call);
+    va_start(given);
     for (int n = 0; n < 6; n++) {
         words[n] = va_arg(given, long);
     }

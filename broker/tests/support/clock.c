@@ -6,9 +6,9 @@
 #include <time.h>
 #include <unistd.h>
 
-static long shift(void) {
+static long shift() {
     const char *path = getenv("CLOCK_FILE");
-    char text[32] = {0};
+    char text[32] = {};
     int file = path ? open(path, O_RDONLY) : -1;
     if (file < 0) return 0;
     ssize_t bytes = read(file, text, sizeof text - 1);
@@ -17,7 +17,7 @@ static long shift(void) {
 }
 
 int clock_gettime(clockid_t clock, struct timespec *time) {
-    static int (*real)(clockid_t, struct timespec *);
+    static typeof(clock_gettime) *_Atomic real;
     if (!real) real = dlsym(RTLD_NEXT, "clock_gettime");
     int outcome = real(clock, time);
     if (!outcome && clock == CLOCK_REALTIME) time->tv_sec += shift();

@@ -1,4 +1,4 @@
-//! Stock brokers prove who they are: 5.5.0 by a signing key, 4.9.7, which cannot sign, by a client certificate. With the
+//! Stock brokers prove who they are: 5.5.1 by a signing key, 4.9.7, which cannot sign, by a client certificate. With the
 //! same proofs, other brokers cannot take their places. Access control goes from `open` to `enforced` and back, and the
 //! leader dies meanwhile. No route ever lacks a broker, and no send of a stock producer fails.
 

@@ -1,4 +1,4 @@
-//! The same requests to a stock 5.5.0 name server and to one replica of ours: a random sequence of
+//! The same requests to a stock 5.5.1 name server and to one replica of ours: a random sequence of
 //! every request that name servers know, from simulated brokers, operators and clients, in which
 //! every answer must be equal, but for what is listed in [`differences`].
 //!

@@ -31,7 +31,7 @@ struct Side {
 }
 
 impl Side {
-    /// The sides of 4.9.7 and of 5.5.0.
+    /// The sides of 4.9.7 and of 5.5.1.
     async fn start_both(cluster: &Cluster) -> (Self, Self) {
         let start = async |version, name| {
             let (servers, home) = (cluster.namesrv_addr(), cluster.directory(name));

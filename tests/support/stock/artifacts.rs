@@ -5,7 +5,6 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use itertools::Itertools as _;
-use rustix::fs::{FlockOperation, flock};
 use tokio::sync::OnceCell;
 
 /// A version is displayed as Maven names it.
@@ -13,7 +12,7 @@ use tokio::sync::OnceCell;
 pub(crate) enum Version {
     #[display("4.9.7")]
     Four,
-    #[display("5.5.0")]
+    #[display("5.5.1")]
     Five,
 }
 
@@ -35,13 +34,14 @@ fn make_class_path(version: Version) -> String {
     fs::create_dir_all(&dir).expect("a directory below target/");
     let lock = File::create(dir.join("lock")).expect("a lock file");
     // Several test programs may want the same at once; the lock ends with the file's handle.
-    flock(&lock, FlockOperation::LockExclusive).expect("a lock");
+    lock.lock().expect("a lock");
 
     let pom = sources.join("maven").join(version.to_string()).join("pom.xml");
     let jars = dir.join("jars");
     let stamp = fs::read(&pom).expect("the pom is in the repository");
     let mut maven = Command::new("mvn");
-    maven.args(["-q", "-B", "-U", "-f"]).arg(pom).arg("dependency:copy-dependencies");
+    maven.args(["-q", "-B", "-U", "-f"]).arg(pom);
+    maven.args(["enforcer:enforce", "dependency:copy-dependencies"]);
     make(&jars, &stamp, maven.arg(format!("-DoutputDirectory={}", jars.display())));
 
     let java = fs::read_dir(sources.join("java")).expect("the sources are in the repository");
@@ -49,7 +49,7 @@ fn make_class_path(version: Version) -> String {
     let stamp: Vec<u8> = java.iter().flat_map(|path| fs::read(path).expect("a source")).collect();
     let classes = dir.join("classes");
     let mut javac = Command::new("javac");
-    javac.args(["-nowarn", "-proc:none", "-encoding", "UTF-8"]).arg("-d").arg(&classes);
+    javac.args(["--release", "25", "-Xlint:all", "-Werror", "-proc:none", "-d"]).arg(&classes);
     make(&classes, &stamp, javac.arg("-cp").arg(jars.join("*")).args(java));
     format!("{}:{}/*", classes.display(), jars.display())
 }

@@ -73,6 +73,9 @@ pub(crate) async fn java(version: Version, home: &Path, memory: Memory, main: &s
         .arg("--add-exports=java.base/sun.nio.ch=ALL-UNNAMED")
         .arg("--add-opens=java.base/sun.nio.ch=ALL-UNNAMED")
         .arg("--add-opens=java.base/java.nio=ALL-UNNAMED")
+        // Netty and the codecs need these. Without them Java warns on stderr, which tests read.
+        .arg("--sun-misc-unsafe-memory-access=allow")
+        .arg("--enable-native-access=ALL-UNNAMED")
         .arg(format!("-Duser.home={}", home.display()))
         // Clients rebalance each second, not every 20 s.
         .arg("-Drocketmq.client.rebalance.waitInterval=1000")

@@ -1,5 +1,5 @@
 //! Stock Apache RocketMQ beside us: its name server, brokers, clients and `mqadmin`, from Maven,
-//! unchanged, as real processes on loopback. It needs a JDK (17 or newer) and Maven; the jars are fetched once
+//! unchanged, as real processes on loopback. It needs JDK 25 and Maven 3.10; the jars are fetched once
 //! and kept below `target/`.
 //!
 //! | module | holds |

@@ -21,7 +21,7 @@ pub(crate) async fn name_server(
     boot(command, main, home, &[&config, more].concat()).await
 }
 
-/// Starts the controller at `peers[own]` with the store that it left, and waits until it listens. It is of 5.5.0, and of
+/// Starts the controller at `peers[own]` with the store that it left, and waits until it listens. It is of 5.5.1, and of
 /// the default kind (DLedger).
 pub(crate) async fn controller(
     peers: &[SocketAddr],

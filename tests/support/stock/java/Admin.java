@@ -1,8 +1,6 @@
 package signpost.stock;
 
-import java.io.ByteArrayOutputStream;
-import java.io.PrintStream;
-import java.nio.charset.StandardCharsets;
+import module java.base;
 
 import org.apache.rocketmq.tools.command.MQAdminStartup;
 
@@ -15,7 +13,7 @@ import org.apache.rocketmq.tools.command.MQAdminStartup;
 public final class Admin {
     private Admin() {}
 
-    public static void main(String[] none) throws Exception {
+    static void main() throws Exception {
         Line.print("ready", true);
         Line.serve(call -> {
             ByteArrayOutputStream out = new ByteArrayOutputStream();

@@ -1,7 +1,6 @@
 package signpost.stock;
 
-import java.io.IOException;
-import java.util.Arrays;
+import module java.base;
 
 /**
  * Runs a stock program, unchanged, and ends with whoever started it: when stdin ends, so does this
@@ -12,20 +11,16 @@ import java.util.Arrays;
 public final class Attached {
     private Attached() {}
 
-    public static void main(String[] words) throws Exception {
-        Thread watch = new Thread(Attached::endWithStdin, "stdin");
-        watch.setDaemon(true);
-        watch.start();
+    static void main(String[] words) throws Exception {
+        Thread.ofPlatform().name("stdin").daemon().start(Attached::endWithStdin);
         String[] rest = Arrays.copyOfRange(words, 1, words.length);
         Class.forName(words[0]).getMethod("main", String[].class).invoke(null, (Object) rest);
     }
 
     private static void endWithStdin() {
         try {
-            while (System.in.read() >= 0) {
-                // What it says does not matter.
-            }
-        } catch (IOException broken) {
+            System.in.transferTo(OutputStream.nullOutputStream());
+        } catch (IOException _) {
             // As good as its end.
         }
         Runtime.getRuntime().halt(0);

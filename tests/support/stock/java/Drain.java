@@ -1,6 +1,7 @@
 package signpost.stock;
 
-import java.util.concurrent.CountDownLatch;
+import module java.base;
+
 import org.apache.rocketmq.client.consumer.DefaultMQPushConsumer;
 import org.apache.rocketmq.client.consumer.listener.ConsumeConcurrentlyStatus;
 import org.apache.rocketmq.client.consumer.listener.MessageListenerConcurrently;
@@ -14,7 +15,7 @@ import org.apache.rocketmq.client.consumer.listener.MessageListenerConcurrently;
 public final class Drain {
     private Drain() {}
 
-    public static void main(String[] words) throws Exception {
+    static void main(String[] words) throws Exception {
         System.setProperty("rocketmq.namesrv.addr", words[0]);
         Line.print("ready", true);
         Line.serve(order -> {
@@ -26,9 +27,9 @@ public final class Drain {
     private static void drain(String group, String topic, int count) throws Exception {
         CountDownLatch first = new CountDownLatch(1);
         CountDownLatch all = new CountDownLatch(count);
-        MessageListenerConcurrently listener = (messages, context) -> {
+        MessageListenerConcurrently listener = (messages, _) -> {
             first.countDown();
-            messages.forEach(message -> all.countDown());
+            messages.forEach(_ -> all.countDown());
             return ConsumeConcurrentlyStatus.CONSUME_SUCCESS;
         };
         DefaultMQPushConsumer consumer = Member.start(group, topic, one -> one.registerMessageListener(listener));

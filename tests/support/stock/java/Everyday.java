@@ -1,16 +1,6 @@
 package signpost.stock;
 
-import java.nio.charset.StandardCharsets;
-import java.util.ArrayList;
-import java.util.Collections;
-import java.util.List;
-import java.util.Set;
-import java.util.TreeSet;
-import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.ConcurrentHashMap;
-import java.util.concurrent.ConcurrentLinkedQueue;
-import java.util.concurrent.atomic.AtomicInteger;
-import java.util.function.BooleanSupplier;
+import module java.base;
 
 import org.apache.rocketmq.client.QueryResult;
 import org.apache.rocketmq.client.consumer.DefaultLitePullConsumer;
@@ -59,19 +49,17 @@ public final class Everyday {
         producer.start();
     }
 
-    public static void main(String[] words) throws Exception {
+    static void main(String[] words) throws Exception {
         System.setProperty("rocketmq.namesrv.addr", words[0]);
         Everyday everyday = new Everyday(words[1]);
         Line.print("ready", true);
         Line.serve(line -> {
             List<Object> answer = Collections.synchronizedList(new ArrayList<>());
-            List<Thread> threads = new ArrayList<>();
-            for (String thing : line.split("\t")) {
-                threads.add(new Thread(() -> answer.addAll(everyday.timed(thing)), thing));
-            }
-            threads.forEach(Thread::start);
-            for (Thread thread : threads) {
-                thread.join();
+            // Closing it waits for all of them.
+            try (var threads = Executors.newCachedThreadPool()) {
+                for (String thing : line.split("\t")) {
+                    threads.execute(() -> answer.addAll(everyday.timed(thing)));
+                }
             }
             Line.print(answer.toArray());
         });
@@ -127,7 +115,7 @@ public final class Everyday {
     }
 
     private static MessageListenerConcurrently into(Set<String> got) {
-        return (messages, context) -> {
+        return (messages, _) -> {
             for (MessageExt message : messages) {
                 got.add(text(message) + " at " + System.nanoTime());
             }
@@ -205,7 +193,7 @@ public final class Everyday {
         consumer.setConsumeMessageBatchMaxSize(1);
         consumer.subscribe(topic, "*");
         consumer.registerMessageListener((MessageListenerOrderly) (messages, context) -> {
-            String body = text(messages.get(0));
+            String body = text(messages.getFirst());
             got.add(body);
             context.setSuspendCurrentQueueTimeMillis(100);
             return body.equals("poison")

@@ -1,16 +1,6 @@
 package signpost.stock;
 
-import java.io.IOException;
-import java.nio.charset.StandardCharsets;
-import java.nio.file.Files;
-import java.nio.file.Path;
-import java.util.ArrayList;
-import java.util.HashMap;
-import java.util.HexFormat;
-import java.util.List;
-import java.util.Map;
-import java.util.concurrent.CountDownLatch;
-import java.util.concurrent.atomic.AtomicInteger;
+import module java.base;
 
 import org.apache.rocketmq.client.consumer.DefaultMQPushConsumer;
 import org.apache.rocketmq.client.consumer.listener.ConsumeConcurrentlyStatus;
@@ -67,7 +57,7 @@ public final class Exchange {
         this.producer = producer;
     }
 
-    public static void main(String[] words) throws Exception {
+    static void main(String[] words) throws Exception {
         System.setProperty("rocketmq.namesrv.addr", words[0]);
         Exchange exchange = new Exchange(producer("exchange-producers"));
         Line.print("ready", true);
@@ -196,12 +186,12 @@ public final class Exchange {
         consumer.setMaxReconsumeTimes(retries);
         consumer.subscribe(topic, expression);
         if (kind.equals("orderly")) {
-            consumer.registerMessageListener((MessageListenerOrderly) (messages, context) -> {
+            consumer.registerMessageListener((MessageListenerOrderly) (messages, _) -> {
                 received(group, messages);
                 return ConsumeOrderlyStatus.SUCCESS;
             });
         } else {
-            consumer.registerMessageListener((MessageListenerConcurrently) (messages, context) ->
+            consumer.registerMessageListener((MessageListenerConcurrently) (messages, _) ->
                 received(group, messages)
                     ? ConsumeConcurrentlyStatus.CONSUME_SUCCESS
                     : ConsumeConcurrentlyStatus.RECONSUME_LATER);
@@ -242,7 +232,7 @@ public final class Exchange {
         try {
             return Files.write(Path.of(System.getProperty("user.home"), name), body);
         } catch (IOException error) {
-            throw new java.io.UncheckedIOException(error);
+            throw new UncheckedIOException(error);
         }
     }
 

@@ -1,12 +1,8 @@
 package signpost.stock;
 
-import com.alibaba.fastjson.JSONObject;
-import java.io.BufferedReader;
-import java.io.FileDescriptor;
-import java.io.FileOutputStream;
-import java.io.InputStreamReader;
-import java.io.PrintStream;
-import java.nio.charset.StandardCharsets;
+import module java.base;
+
+import org.apache.rocketmq.remoting.protocol.RemotingSerializable;
 
 /** Lines on stdin, and JSON objects on the process's own stdout, whatever System.out is at the moment. */
 final class Line {
@@ -30,12 +26,13 @@ final class Line {
 
     /** Prints names and values in turn; numbers and booleans as they are, all else as strings. */
     static void print(Object... namesAndValues) {
-        JSONObject line = new JSONObject();
+        Map<String, Object> line = new HashMap<>();
         for (int at = 0; at < namesAndValues.length; at += 2) {
             Object value = namesAndValues[at + 1];
             boolean isPlain = value == null || value instanceof Number || value instanceof Boolean;
             line.put((String) namesAndValues[at], isPlain ? value : value.toString());
         }
-        STDOUT.println(line.toJSONString());
+        // The two versions have different JSON libraries.
+        STDOUT.println(RemotingSerializable.toJson(line, false));
     }
 }

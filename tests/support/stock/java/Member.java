@@ -1,12 +1,7 @@
 package signpost.stock;
 
-import java.io.FileOutputStream;
-import java.io.IOException;
-import java.io.OutputStream;
-import java.io.UncheckedIOException;
-import java.nio.charset.StandardCharsets;
-import java.util.List;
-import java.util.function.Consumer;
+import module java.base;
+
 import org.apache.rocketmq.client.consumer.DefaultMQPushConsumer;
 import org.apache.rocketmq.client.consumer.listener.ConsumeConcurrentlyStatus;
 import org.apache.rocketmq.client.consumer.listener.ConsumeOrderlyStatus;
@@ -25,7 +20,7 @@ import org.apache.rocketmq.common.message.MessageExt;
 public final class Member {
     private Member() {}
 
-    public static void main(String[] words) throws Exception {
+    static void main(String[] words) throws Exception {
         System.setProperty("rocketmq.namesrv.addr", words[0]);
         for (String group : List.of("concurrent", "ordered")) {
             OutputStream journal = new FileOutputStream(words[3] + "/" + group, true);
@@ -61,12 +56,12 @@ public final class Member {
         // The test's broker forgets a silent member sooner than the default heartbeats come.
         consumer.setHeartbeatBrokerInterval(2000);
         if (group.equals("ordered")) {
-            consumer.registerMessageListener((MessageListenerOrderly) (messages, context) -> {
+            consumer.registerMessageListener((MessageListenerOrderly) (messages, _) -> {
                 note(journal, member, messages);
                 return ConsumeOrderlyStatus.SUCCESS;
             });
         } else {
-            consumer.registerMessageListener((MessageListenerConcurrently) (messages, context) -> {
+            consumer.registerMessageListener((MessageListenerConcurrently) (messages, _) -> {
                 note(journal, member, messages);
                 return ConsumeConcurrentlyStatus.CONSUME_SUCCESS;
             });

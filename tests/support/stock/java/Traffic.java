@@ -1,11 +1,6 @@
 package signpost.stock;
 
-import java.nio.charset.StandardCharsets;
-import java.util.ArrayList;
-import java.util.List;
-import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.atomic.AtomicLong;
-import java.util.concurrent.locks.LockSupport;
+import module java.base;
 
 import org.apache.rocketmq.acl.common.AclClientRPCHook;
 import org.apache.rocketmq.acl.common.SessionCredentials;
@@ -54,7 +49,7 @@ public final class Traffic {
         this.producer = producer;
     }
 
-    public static void main(String[] words) throws Exception {
+    static void main(String[] words) throws Exception {
         String nameServers = words[0];
         String topic = words[1];
         String name = words[2];
