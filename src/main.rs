@@ -68,7 +68,14 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 /// a large registration, until the thread works again or ends.
 const IDLE_THREAD_LIFE: Duration = Duration::from_millis(500);
 
+/// How long the allocator keeps unused memory before it gives it back to the system. For most memory it waits four
+/// times as long. Its own default is a second.
+const PURGE_DELAY_MS: std::ffi::c_long = 25;
+
 fn main() -> ExitCode {
+    if std::env::var_os("MIMALLOC_PURGE_DELAY").is_none() {
+        mimalloc::option_set(mimalloc::sys::mi_option_purge_delay, PURGE_DELAY_MS);
+    }
     let args = cli::drain::without_broker(std::env::args_os().collect());
     let settings = match settings::read(&args) {
         Ok(settings) => settings,

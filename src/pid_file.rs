@@ -1,12 +1,11 @@
 //! A file with the id of the process that runs with it. That process keeps the file locked, so whoever
 //! reads the file never takes another process for this one.
 
-use std::fs::{File, OpenOptions, read_to_string};
+use std::fs::{File, OpenOptions, TryLockError, read_to_string};
 use std::io::{self, Write as _};
 use std::path::Path;
 use std::time::Duration;
 
-use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::time::{Instant, sleep};
@@ -27,8 +26,8 @@ pub(crate) fn take(path: &Path) -> Result<File, Failure> {
 /// Like [`take`]. `None` means that another process has the file.
 pub(crate) fn take_if_free(path: &Path) -> io::Result<Option<File>> {
     let mut file = OpenOptions::new().write(true).create(true).truncate(false).open(path)?;
-    match flock(&file, FlockOperation::NonBlockingLockExclusive) {
-        Err(Errno::WOULDBLOCK) => return Ok(None),
+    match file.try_lock() {
+        Err(TryLockError::WouldBlock) => return Ok(None),
         locked => locked?,
     }
     file.set_len(0)?;
@@ -60,9 +59,9 @@ fn holder(path: &Path) -> io::Result<Option<Pid>> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         opened => opened?,
     };
-    match flock(&file, FlockOperation::NonBlockingLockShared) {
+    match file.try_lock_shared() {
         Ok(()) => Ok(None),
-        Err(Errno::WOULDBLOCK) => {
+        Err(TryLockError::WouldBlock) => {
             Ok(read_to_string(path)?.trim().parse().ok().and_then(Pid::from_raw))
         }
         Err(error) => Err(error.into()),

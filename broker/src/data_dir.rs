@@ -5,7 +5,6 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use parking_lot::Mutex;
-use rustix::fs::{FlockOperation, flock};
 use serde::{Deserialize, Serialize};
 use signpost_client::{BrokerIdentity, Incarnations};
 
@@ -195,9 +194,9 @@ fn lock_file(path: &Path) -> Result<File, DataDirError> {
     let file = path.join("lock");
     let opened = File::options().write(true).create(true).truncate(false).open(&file);
     let opened = opened.map_err(|error| io_error(&file, error))?;
-    match flock(&opened, FlockOperation::NonBlockingLockExclusive) {
+    match opened.try_lock() {
         Ok(()) => Ok(opened),
-        Err(rustix::io::Errno::WOULDBLOCK) => Err(DataDirError::InUse(path.to_owned())),
+        Err(std::fs::TryLockError::WouldBlock) => Err(DataDirError::InUse(path.to_owned())),
         Err(error) => Err(io_error(&file, error.into())),
     }
 }
@@ -224,7 +223,7 @@ mod tests {
         assert_eq!(open(5000).unwrap(), (5000, log));
         assert_eq!(log_id(&config.data_dir).unwrap(), log);
         assert_eq!(DataDir::open(&config, 0).unwrap().0.former(), [1000, 1001, 5000]);
-        assert!(matches!(open(1 << 53), Err(DataDirError::NoIncarnation(5001))));
+        std::assert_matches!(open(1 << 53), Err(DataDirError::NoIncarnation(5001)));
         for _ in 0..FORMER_MAX {
             open(0).unwrap();
         }

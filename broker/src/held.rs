@@ -4,6 +4,7 @@
 //! connections. Source: RocketMQ `PullRequestHoldService`.
 
 use std::collections::BTreeMap;
+use std::mem::DropGuard;
 use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -57,7 +58,7 @@ impl HeldPulls {
         let (arrived, count) = queues.entry(queue_id).or_default();
         *count += 1;
         self.count.fetch_add(1, Ordering::Release);
-        Some(scopeguard::guard(arrived.clone(), move |_| self.release(connection, topic, queue_id)))
+        Some(DropGuard::new(arrived.clone(), move |_| self.release(connection, topic, queue_id)))
     }
 
     fn release(&self, connection: u64, topic: &str, queue_id: i32) {

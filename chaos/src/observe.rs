@@ -148,7 +148,7 @@ async fn find(urls: &[String], dialer: &ReplicaDialer) -> Result<Vec<Replica>, E
     let scheme = if dialer.dial.is_encrypted() { "https://" } else { "http://" };
     for url in urls {
         let refuse = |why: &str| Error::new(format!("{url}: {why}"));
-        let host = url.strip_prefix(scheme).unwrap_or(url).trim_end_matches('/');
+        let host = url.trim_prefix(scheme).trim_end_matches('/');
         if host.contains("://") || host.contains('/') {
             return Err(refuse(&format!(
                 "give {scheme}host:port, where a replica serves HTTP; https goes with --tls-ca or --tls-dir, and http without them"
@@ -230,7 +230,8 @@ mod tests {
         closed.bind(([127, 0, 0, 1], 0).into()).expect("a port");
         let (at, dialer) = (closed.local_addr().expect("bound"), ReplicaDialer::default());
         for url in &[format!("https://{at}"), format!("http://{at}"), format!("{at}/v1")] {
-            let refused = find(&[url.to_owned()], &dialer).await.expect_err("nobody is there");
+            let refused =
+                find(std::slice::from_ref(url), &dialer).await.expect_err("nobody is there");
             assert!(refused.to_string().starts_with(url), "{refused}");
         }
         assert!(find(&[], &dialer).await.is_err());

@@ -18,6 +18,7 @@
 //! If an attempt of a write may have been executed, the call is never reported as failed, also when a later attempt is
 //! refused. A slow read is also sent to a second replica (hedged). A write never is.
 
+use std::mem::DropGuard;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -224,13 +225,13 @@ impl Shared {
             self.dialer.is_encrypted() || outgoing.headers().contains_key(header::AUTHORIZATION);
         // A caller may give up before the deadline. Its next write must not wait for the same hung replica.
         let slow_at = Instant::now() + request.wait + self.options.hedge_after;
-        let abandoned = scopeguard::guard((), |()| {
+        let abandoned = DropGuard::new((), |()| {
             if request.kind != RequestKind::Read && Instant::now() >= slow_at {
                 self.replicas.lock().prefer_untried(Instant::now(), &[endpoint.number]);
             }
         });
         let attempt = endpoint.attempt(&self.dialer, &self.options, outgoing, deadline).await;
-        scopeguard::ScopeGuard::into_inner(abandoned);
+        DropGuard::dismiss(abandoned);
         // Another cluster has not executed the request, because the request names the required one. A client of one
         // replica has no other address to try, so its caller gets the refusal.
         let attempt = attempt.and_then(|raw| match (&required, &raw.freshness.cluster) {

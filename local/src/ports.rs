@@ -6,7 +6,6 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::ops::Range;
 
-use rustix::fs::{FlockOperation, flock};
 use rustix::process::getuid;
 
 /// The first port of all blocks. Linux gives out ephemeral ports from 32768 on.
@@ -55,7 +54,7 @@ impl Ports {
         for block in (start..BLOCKS).chain(0..start) {
             let path = dir.join(block.to_string());
             let lock = OpenOptions::new().create(true).append(true).open(&path)?;
-            if flock(&lock, FlockOperation::NonBlockingLockExclusive).is_ok() {
+            if lock.try_lock().is_ok() {
                 self.locks.push(lock);
                 return Ok(FIRST + block * BLOCK..FIRST + (block + 1) * BLOCK);
             }

@@ -186,18 +186,18 @@ mod tests {
     fn only_the_lowest_bootstraps_and_only_when_all_have_answered_that_they_are_empty() {
         let members = (1..=3).map(|id| (id, peer(id))).collect();
         assert_eq!(step(1, &[empty(2), empty(3)], false), Initialize(members));
-        assert!(matches!(step(1, &[empty(2), empty(3)], true), Wait(_)), "it was told to join");
-        assert!(matches!(step(1, &[empty(2)], false), Wait(_)));
-        assert!(matches!(step(2, &[empty(1), empty(3)], false), Wait(_)));
+        std::assert_matches!(step(1, &[empty(2), empty(3)], true), Wait(_), "it was told to join");
+        std::assert_matches!(step(1, &[empty(2)], false), Wait(_));
+        std::assert_matches!(step(2, &[empty(1), empty(3)], false), Wait(_));
         let half = ReplicaInfo { cluster: Some(Uuid::from_u128(7)), ..empty(2) };
-        assert!(matches!(step(1, &[half, empty(3)], false), Wait(_)), "replica 2 has begun to");
+        std::assert_matches!(step(1, &[half, empty(3)], false), Wait(_), "replica 2 has begun to");
     }
 
     #[test]
     fn a_single_replica_bootstraps_at_once() {
         let alone = Config { peers: [(1, peer(1).peer)].into(), ..Config::for_tests(1, "c") };
         let step = next_step(&alone, &peer(1), &BTreeMap::new());
-        assert!(matches!(step, Initialize(members) if members.len() == 1));
+        std::assert_matches!(step, Initialize(members) if members.len() == 1);
     }
 
     #[test]
@@ -235,7 +235,7 @@ mod tests {
     #[test]
     fn a_new_replica_must_be_added() {
         let answers = [in_cluster(2, &[(2, 2), (3, 3)])];
-        assert!(matches!(step(1, &answers, false), Refuse(_)));
-        assert!(matches!(step(1, &answers, true), Wait(_)));
+        std::assert_matches!(step(1, &answers, false), Refuse(_));
+        std::assert_matches!(step(1, &answers, true), Wait(_));
     }
 }

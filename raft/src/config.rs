@@ -129,7 +129,7 @@ impl Config {
             // on with old tables until the next leader, which sends them in any case. This loses nothing: its votes
             // count as before, and what a quorum has accepted stays committed.
             allow_log_reversion: Some(true),
-            backoff: "50ms 100ms 200ms ...500ms".into(),
+            backoff: Some("50ms 100ms 200ms ...500ms".into()),
             ..openraft::Config::default()
         }
     }

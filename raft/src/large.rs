@@ -1,6 +1,6 @@
-//! A large entry may take longer to send and to sync than the election timeout, and a follower
-//! answers no heartbeat while it syncs. For that time a silence of the followers does not mean that
-//! the quorum is lost.
+//! A large entry may take longer to send and to sync than the election timeout, and a follower of the former release
+//! answers no heartbeat while it syncs. For that time a silence of the followers does not mean that the quorum is lost,
+//! and a slow sync does not mean that the disk hangs.
 
 use std::time::Duration;
 

@@ -1,6 +1,6 @@
 //! What an operator asks of a replica: changes of the membership, one at a time, transfers of leadership, snapshots.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -246,8 +246,9 @@ impl RunningReplica {
         make_snapshot(&self.core, deadline).await
     }
 
-    /// A change of the voters takes two entries, and openraft proposes the second only while the caller waits. Between
+    /// The former release changes the voters with two entries, and proposes the second only while the caller waits. Between
     /// them, a quorum needs a majority of the old voters and one of the new. So the leader finishes what was interrupted.
+    /// This release needs one entry, because it adds or removes one voter at a time (Raft thesis, 4.1).
     pub(crate) async fn finish_interrupted_changes(self) {
         let metrics = self.core.raft.metrics();
         loop {
@@ -282,8 +283,8 @@ impl RunningReplica {
                 self.check_leads()?;
                 pause(deadline).await?;
             } else if latest.membership().get_joint_config().len() > 1 {
-                // An earlier change of the voters was interrupted. It is finished first.
-                self.change(log_id, ChangeMembers::SetNodes(BTreeMap::new()), deadline).await?;
+                // An earlier change of the voters was interrupted. It is finished first, by a change of the voters that adds none.
+                self.change(log_id, ChangeMembers::AddVoterIds(BTreeSet::new()), deadline).await?;
             } else {
                 return Ok(MembershipGuard { members: members_of(&latest), log_id, _lock: lock });
             }
@@ -357,7 +358,7 @@ impl RunningReplica {
             }) if expected == checked => {
                 refused("the members have changed meanwhile: check them, and try again")
             }
-            // A change of the voters takes two entries, and the error may be that of the second one.
+            // The entry has been appended, or another one has.
             _ if !self.latest_membership().await.is_ok_and(|of| *of.0.log_id() == checked) => {
                 Err(begun())
             }
@@ -404,3 +405,6 @@ impl MembershipGuard<'_> {
         voters.map(|member| member.id)
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -17,11 +17,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use futures_util::stream::{BoxStream, FuturesOrdered, StreamExt as _};
+use futures_util::stream::{self, BoxStream, StreamExt as _};
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::{ClientWriteError, ForwardReason};
-use openraft::impls::ProgressResponder;
+use openraft::raft::WriteOption;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -213,20 +213,14 @@ async fn write_batch(
     core: &Core,
     commands: Vec<(Payload, Option<Term>)>,
 ) -> Option<BoxStream<'static, Option<Written>>> {
-    if commands.iter().all(|(_, term)| term.is_none()) {
-        let commands: Vec<_> = commands.into_iter().map(|(command, _)| command).collect();
-        return Some(core.raft.client_write_many(commands).await.ok()?.map(Result::ok).boxed());
+    let mut results = Vec::new();
+    // The commands of one write must all expect the same term, or none.
+    for run in commands.chunk_by(|(_, one), (_, next)| one == next) {
+        let condition = run[0].1.map(WriteOption::expect_leader).unwrap_or_default();
+        let run: Vec<_> = run.iter().map(|(command, _)| command.clone()).collect();
+        results.push(core.raft.client_write_many(run, condition).await.ok()?);
     }
-    // A batch write cannot check a term, so single writes are used. openraft merges consecutive ones of the same term.
-    let mut results = FuturesOrdered::new();
-    for (command, term) in commands {
-        let (responder, written) = ProgressResponder::complete_only();
-        let write = core.raft.write(command).responder(responder);
-        let write = if let Some(term) = term { write.with_leader(term) } else { write };
-        write.await.ok()?;
-        results.push_back(written);
-    }
-    Some(results.map(|written| Some(written.ok()?.map(Into::into))).boxed())
+    Some(stream::iter(results).flatten().map(Result::ok).boxed())
 }
 
 /// Waits until this replica's current leadership ends. The next batch then goes to openraft at once, which refuses it.

@@ -4,7 +4,9 @@ use std::io;
 use std::sync::{Arc, OnceLock};
 
 use futures_util::future::BoxFuture;
+use openraft::ConfigError;
 use openraft::Raft;
+use openraft::errors::RaftError;
 use tokio::sync::{Mutex, Semaphore, SetOnce, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -153,7 +155,7 @@ fn start(
             raft.run();
             // Openraft answers this after its start. From then on its metrics are right.
             raft.is_initialized().await?;
-            Ok::<_, openraft::errors::Fatal<TypeConfig>>(raft)
+            Ok::<_, RaftError<TypeConfig, ConfigError>>(raft)
         });
         let raft = raft.await.map_err(|error| match store.failure() {
             Some(error) => OpenError::Disk(error),

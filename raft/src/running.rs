@@ -65,7 +65,7 @@ impl RunningReplica {
         if timeout(SERVING_END, self.core.serving.wait()).await.is_err() {
             tracing::debug!("calls of peers are still in progress");
         }
-        if let Err(error) = self.core.raft.shutdown().await {
+        if let Err(error) = self.core.raft.try_shutdown().await {
             tracing::warn!(%error, "openraft did not stop cleanly");
         }
         if let Err(error) = self.core.store.close().await {

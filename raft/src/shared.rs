@@ -46,8 +46,7 @@ pub(crate) struct Core {
     pub(crate) contact: LeaderContact,
     pub(crate) reachability: Reachability,
     pub(crate) refusals: RefusalLog,
-    /// This lock allows one membership change at a time. openraft makes a change in two steps, and does not keep
-    /// concurrent changes apart (its issue 1544).
+    /// This lock allows one membership change at a time, so that its checks still hold when it is made.
     pub(crate) membership_lock: Mutex<()>,
     /// Limits the commands that are proposed at the same time.
     pub(crate) proposals: Semaphore,

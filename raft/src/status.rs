@@ -21,7 +21,7 @@ use crate::relocation::moved_to;
 use crate::shared::Core;
 use crate::types::{Membership, TypeConfig};
 
-/// How often the status is updated even if openraft announces no change. It does not announce its end, nor the first
+/// How often the status is updated even if openraft announces no change. It does not announce a panic, nor the first
 /// applied entry.
 const UPDATE_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -204,7 +204,13 @@ async fn wait_until_complete(
 /// dials the members, and what its disk knows of the membership.
 pub(crate) async fn follow_openraft(core: Arc<Core>, mut updater: StatusUpdater) {
     let mut changes = core.raft.server_metrics();
+    // The time of the last contact changes with each append, which is too often for an update.
+    let without_contact = |metrics: &RaftServerMetrics<TypeConfig>| RaftServerMetrics {
+        last_leader_contact: None,
+        ..metrics.clone()
+    };
     loop {
+        let seen = without_contact(&changes.borrow_watched());
         wait_until_complete(&changes, core.raft.metrics()).await;
         let status = updater.update(&core);
         let (index, stored) = (status.membership_index, core.store.identity.get());
@@ -221,8 +227,9 @@ pub(crate) async fn follow_openraft(core: Arc<Core>, mut updater: StatusUpdater)
         if !status.disk_ok {
             break;
         }
+        let changed = changes.wait_until(|now| without_contact(now) != seen);
         tokio::select! {
-            changed = timeout(UPDATE_INTERVAL, changes.changed()) => if let Ok(Err(_)) = changed {
+            changed = timeout(UPDATE_INTERVAL, changed) => if let Ok(Err(_)) = changed {
                 break;
             },
             () = core.contact.heard_again() => {}
@@ -286,6 +293,7 @@ mod tests {
             vote: after.vote,
             state: after.state,
             current_leader: after.current_leader,
+            last_leader_contact: None,
             membership_config: after.membership_config.clone(),
             committed_membership_config: after.committed_membership_config.clone(),
         });

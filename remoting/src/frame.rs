@@ -5,6 +5,8 @@
 //! that have really arrived.
 //! Source: RocketMQ `NettyDecoder`, `RemotingCommand.decode`.
 
+use std::fmt::NumBuffer;
+
 use bytes::{Buf, BufMut, BytesMut};
 use smart_default::SmartDefault;
 use tokio_util::codec::{Decoder, Encoder};
@@ -201,9 +203,9 @@ impl FrameCodec {
         body: &[u8],
         dst: &mut BytesMut,
     ) -> Result<(), FrameError> {
-        let (mut digits, big_endian) = (itoa::Buffer::new(), opaque.to_be_bytes());
+        let (mut digits, big_endian) = (NumBuffer::new(), opaque.to_be_bytes());
         let (Halves { before, after }, id) = match kind {
-            HeaderKind::Json => (&response.json, digits.format(opaque).as_bytes()),
+            HeaderKind::Json => (&response.json, opaque.format_into(&mut digits).as_bytes()),
             HeaderKind::Binary => (&response.binary, &big_endian[..]),
         };
         let words = self.words(kind, before.len() + id.len() + after.len(), body.len())?;

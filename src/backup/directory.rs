@@ -10,8 +10,7 @@ use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use rustix::fs::{CWD, FlockOperation, RenameFlags, flock, renameat_with};
-use rustix::io::Errno;
+use rustix::fs::{CWD, RenameFlags, renameat_with};
 use signpost_namesrv::backup::Backup;
 use signpost_raft::disk::Disk;
 use signpost_raft::disk::sled::{DiskOpenError, SledDisk};
@@ -47,10 +46,12 @@ impl<'d> StoppedDirectory<'d> {
             io::ErrorKind::NotFound => about(dir, "it holds no data of a replica"),
             _ => about(dir, error),
         })?;
-        match flock(&file, FlockOperation::NonBlockingLockExclusive) {
+        match file.try_lock() {
             Ok(()) => Ok(Self { dir, _lock: file }),
-            Err(Errno::WOULDBLOCK) => Err(about(dir, "its replica is running: stop it first")),
-            Err(error) => Err(about(dir, error)),
+            Err(fs::TryLockError::WouldBlock) => {
+                Err(about(dir, "its replica is running: stop it first"))
+            }
+            Err(fs::TryLockError::Error(error)) => Err(about(dir, error)),
         }
     }
 

@@ -13,7 +13,7 @@ pub fn host_of(address: &str) -> &str {
 /// `[fd00::5%eth0]`, but that means nothing on another machine. The system reads `0` as `0.0.0.0`.
 pub fn ip_of(host: &str) -> Option<IpAddr> {
     let host = if host == "0" { "0.0.0.0" } else { host };
-    let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
+    let host = host.strip_circumfix('[', ']').unwrap_or(host);
     let Some((ip, _interface)) = host.split_once('%') else { return host.parse().ok() };
     ip.parse().ok().filter(|ip: &Ipv6Addr| !ip.is_unicast_link_local()).map(IpAddr::V6)
 }

@@ -11,17 +11,13 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use x509_cert::Certificate;
 use x509_cert::der::Decode as _;
-use x509_cert::der::asn1::ObjectIdentifier;
 use x509_cert::ext::pkix::BasicConstraints;
 use x509_cert::name::Name;
 
 use crate::files::in_words;
 
 /// A certificate may be used this long before it was made: the clocks of other hosts may be slow.
-const CLOCK_TOLERANCE: Duration = Duration::from_secs(24 * 3600);
-
-/// The attribute of a subject that is its common name (X.520).
-const COMMON_NAME: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.4.3");
+const CLOCK_TOLERANCE: Duration = Duration::from_hours(24);
 
 /// A certificate and its private key, both as PEM.
 pub struct Issued {
@@ -71,17 +67,19 @@ impl Authority {
         let wrong = |error: &dyn std::fmt::Display| IssueError::Authority(error.to_string());
         let der = CertificateDer::from_pem_slice(certificate.as_bytes())
             .map_err(|e| wrong(&in_words(&e)))?;
-        let certificate = Certificate::from_der(&der).map_err(|e| wrong(&e))?.tbs_certificate;
+        let certificate = Certificate::from_der(&der).map_err(|e| wrong(&e))?;
+        let certificate = certificate.tbs_certificate();
         let key = KeyPair::from_pem(key).map_err(|e| wrong(&e))?;
-        let of_certificate = &certificate.subject_public_key_info.subject_public_key;
+        let of_certificate = &certificate.subject_public_key_info().subject_public_key;
         if of_certificate.raw_bytes() != key.public_key_raw() {
             return Err(wrong(&"the key belongs to another certificate"));
         }
-        if !matches!(certificate.get(), Ok(Some((_, BasicConstraints { ca: true, .. })))) {
+        if !matches!(certificate.get_extension(), Ok(Some((_, BasicConstraints { ca: true, .. }))))
+        {
             return Err(wrong(&"the certificate is not that of an authority"));
         }
-        let name = common_name(&certificate.subject).ok_or_else(|| {
-            let subject = &certificate.subject;
+        let subject = certificate.subject();
+        let name = common_name(subject).ok_or_else(|| {
             wrong(&format!("it was not made by `signpost certs`: its subject is {subject}"))
         })?;
         // Its own certificate exists already, so that only its name and key matter here.
@@ -118,11 +116,8 @@ impl Authority {
 
 /// The common name of a subject that has nothing else.
 fn common_name(subject: &Name) -> Option<String> {
-    let [part] = &subject.0[..] else { return None };
-    match part.0.as_slice() {
-        [attribute] if attribute.oid == COMMON_NAME => attribute.value.decode_as().ok(),
-        _ => None,
-    }
+    let name = subject.common_name().ok()??;
+    (subject.iter().count() == 1).then(|| name.into())
 }
 
 /// The validity period of a certificate that is issued now.

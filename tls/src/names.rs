@@ -37,7 +37,7 @@ pub(crate) fn server_name(host: &str) -> Result<ServerName<'static>, InvalidDnsN
 /// The DNS names of a certificate. The common name does not count: anybody may have chosen it.
 pub(crate) fn dns_names(certificate: &CertificateDer<'_>) -> Vec<String> {
     let Ok(certificate) = Certificate::from_der(certificate) else { return Vec::new() };
-    let names = certificate.tbs_certificate.get::<SubjectAltName>();
+    let names = certificate.tbs_certificate().get_extension::<SubjectAltName>();
     let Ok(Some((_, SubjectAltName(names)))) = names else { return Vec::new() };
     let dns_name = |name| match name {
         GeneralName::DnsName(name) => Some(name.as_str().to_ascii_lowercase()),
@@ -48,13 +48,14 @@ pub(crate) fn dns_names(certificate: &CertificateDer<'_>) -> Vec<String> {
 
 /// The two distinguished names in a certificate, in DER.
 pub(crate) fn issuer_and_subject(certificate: &CertificateDer<'_>) -> Option<[Vec<u8>; 2]> {
-    let fields = Certificate::from_der(certificate).ok()?.tbs_certificate;
-    Some([fields.issuer.to_der().ok()?, fields.subject.to_der().ok()?])
+    let certificate = Certificate::from_der(certificate).ok()?;
+    let fields = certificate.tbs_certificate();
+    Some([fields.issuer().to_der().ok()?, fields.subject().to_der().ok()?])
 }
 
 /// From when until when a certificate is valid. `None`: it cannot be read.
 pub(crate) fn validity_of(certificate: &CertificateDer<'_>) -> Option<Range<SystemTime>> {
     let certificate = Certificate::from_der(certificate).ok()?;
-    let validity = certificate.tbs_certificate.validity;
+    let validity = certificate.tbs_certificate().validity();
     Some(validity.not_before.to_system_time()..validity.not_after.to_system_time())
 }

@@ -33,7 +33,7 @@ pub(super) async fn serve(
     security: PortSecurity,
 ) {
     let mut connections = JoinSet::new();
-    for number in 0_u64.. {
+    for number in 0..u64::MAX {
         let Ok((stream, peer)) = listener.accept().await else {
             // The process may have run out of file descriptors.
             sleep(Duration::from_millis(100)).await;

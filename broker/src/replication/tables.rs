@@ -107,11 +107,11 @@ impl<'a> MasterTables<'a> {
         };
         let tables = async {
             let mut took = Duration::ZERO;
-            for round in 1_u32.. {
+            for round in (1..=SETTINGS_EVERY).cycle() {
                 sleep(COPY_EVERY.max(took * 10).min(ASK_TIMEOUT * 3)).await;
                 let began = Instant::now();
                 report(self.copy_offsets().await);
-                if round.is_multiple_of(SETTINGS_EVERY) {
+                if round == SETTINGS_EVERY {
                     report(self.copy_settings().await);
                 }
                 took = began.elapsed();

@@ -104,7 +104,8 @@ pub(super) fn decode_epochs_head(head: &[u8; EPOCHS_HEAD_BYTES]) -> io::Result<(
 pub(super) fn decode_epochs(list: &[u8]) -> io::Result<Epochs> {
     let epoch =
         |mut entry: &[u8]| Ok(Epoch { number: entry.get_i32(), start: offset(&mut entry)? });
-    let all: io::Result<Vec<Epoch>> = list.chunks_exact(EPOCH_BYTES).map(epoch).collect();
+    let (entries, _) = list.as_chunks::<EPOCH_BYTES>();
+    let all: io::Result<Vec<Epoch>> = entries.iter().map(|entry| epoch(entry)).collect();
     Epochs::of(all?).ok_or_else(|| invalid("the master's epochs are not in order"))
 }
 

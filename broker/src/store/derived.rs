@@ -211,9 +211,9 @@ impl Derived {
         let to_end = (self.queue_file_bytes - inside) / ENTRY_BYTES;
         let count = max.min(usize::try_from(to_end).unwrap_or(usize::MAX));
         let file = self.files.get(directory, from * ENTRY_BYTES - inside)?;
-        let mut bytes = vec![0; count * ENTRY_BYTES as usize];
-        file.read_exact_at(&mut bytes, inside)?;
-        Ok(bytes.chunks_exact(ENTRY_BYTES as usize).map(Entry::get).collect())
+        let mut entries = vec![[0; ENTRY_BYTES as usize]; count];
+        file.read_exact_at(entries.as_flattened_mut(), inside)?;
+        Ok(entries.iter().map(|entry| Entry::get(entry)).collect())
     }
 
     /// The entry of a queue at an offset.

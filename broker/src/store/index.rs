@@ -117,7 +117,7 @@ pub(super) struct IndexEntry {
 
 impl IndexEntry {
     pub(super) fn all(bytes: &[u8]) -> impl Iterator<Item = Self> {
-        bytes.chunks_exact(ENTRY_BYTES).map(Self::get)
+        bytes.as_chunks::<ENTRY_BYTES>().0.iter().map(|entry| Self::get(entry))
     }
 
     pub(super) fn get(mut src: &[u8]) -> Self {

@@ -2,11 +2,11 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind};
+use std::mem::DropGuard;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use scopeguard::ScopeGuard;
 use signpost_local::log::tail;
 use signpost_local::{Error, http};
 use signpost_raft::machine::NodeId;
@@ -41,7 +41,7 @@ pub(super) async fn fill(fault: &ActiveFault<'_>) -> Result<(), Error> {
     let filler = cluster.local.data_dir(node).join(FILLER);
     let path = filler.clone();
     // If this fault fails halfway, a disk that stayed full would look like a replica that does not recover.
-    let filler = scopeguard::guard(filler, |filler| drop(fs::remove_file(filler)));
+    let filler = DropGuard::new(filler, |filler| drop(fs::remove_file(filler)));
     let filled = tokio::task::spawn_blocking(move || fill_up(&path)).await;
     let mebibytes = filled.map_err(Error::new)?? >> 20;
     fault.lasts([node], format!("{mebibytes} MiB filled up the disk of replica {node}")).await;
@@ -53,7 +53,7 @@ pub(super) async fn fill(fault: &ActiveFault<'_>) -> Result<(), Error> {
         ends.push(end);
         cluster.start_replica(node, None).await?;
     }
-    fs::remove_file(ScopeGuard::into_inner(filler))?;
+    fs::remove_file(DropGuard::dismiss(filler))?;
     ends.extend(await_end(testbed, node).await);
     cluster.start_replica(node, None).await?;
     cluster.expected(node, |replica| replica.ends_allowed -= 1);
@@ -102,7 +102,8 @@ pub(super) async fn damage(fault: &ActiveFault<'_>) -> Result<(), Error> {
     let (_, node, _) = fault.targets()?;
     cluster.expected(node, |replica| replica.ends_allowed += 1);
     // Even if this fault fails halfway, a damaged replica is not expected to recover.
-    scopeguard::defer!(cluster.expected(node, |replica| replica.removed = true));
+    let _removed =
+        DropGuard::new((), |()| cluster.expected(node, |replica| replica.removed = true));
     cluster.kill(node).await;
     let dir = cluster.local.data_dir(node).join("raft");
     let damaged = tokio::task::spawn_blocking(move || overwrite(&dir, choice)).await;

@@ -20,10 +20,6 @@ const OUTDATED: &str = "this replica runs a release without this call, and must 
 const MAX_EXCERPT_CHARS: usize = 256;
 
 /// What follows from an attempt.
-#[expect(
-    clippy::large_enum_variant,
-    reason = "there is one for each attempt, and it is not stored"
-)]
 pub(super) enum Verdict {
     /// The call has its answer.
     Done(RawAnswer),

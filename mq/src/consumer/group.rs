@@ -191,7 +191,7 @@ where
             }
             // Tokio schedules the worker that was just woken on this same thread. So this one yields before a long
             // computation, or the other threads would stay idle.
-            let is_slow = self.slow_left.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1));
+            let is_slow = self.slow_left.try_update(Relaxed, Relaxed, |left| left.checked_sub(1));
             if is_slow.is_ok() || worked >= TIME_SLICE {
                 yield_now().await;
                 worked = Duration::ZERO;

@@ -2,6 +2,7 @@
 //!
 //! Requests are counted when they are answered. `replica_metrics.rs` collects everything else at each scrape.
 
+use std::mem::DropGuard;
 use std::sync::OnceLock;
 use std::time::Duration;
 
@@ -69,7 +70,7 @@ impl Metrics {
     /// Counts a request as being answered, until the guard is dropped.
     pub(super) fn enter(&self) -> impl Drop {
         self.in_flight.inc();
-        scopeguard::guard(&self.in_flight, |gauge| _ = gauge.dec())
+        DropGuard::new(&self.in_flight, |gauge| _ = gauge.dec())
     }
 
     pub(super) fn answered(

@@ -5,6 +5,7 @@
 //! (one is enough in a cluster of one). And that end is reported only if that port has accepted a connection from this
 //! replica while the broker lived, so that a firewall which rejects all replicas removes nobody.
 
+use std::mem::DropGuard;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -42,7 +43,7 @@ impl NameService {
         let Some(host) = host else { return Ok(false) };
         let id = self.liveness.connections.lock().next_presence();
         self.liveness.connections.lock().arrived(id, host, key, &address, Instant::now());
-        let request = scopeguard::guard(Arc::clone(self), move |service| {
+        let request = DropGuard::new(Arc::clone(self), move |service| {
             if service.liveness.connections.lock().ended(id, false, None) {
                 service.liveness.tell_leader();
             }

@@ -1,6 +1,7 @@
 //! Reads that wait for a change of topics. A change wakes only the reads that wait for its topic.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::mem::DropGuard;
 use std::ops::{Bound, Deref};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -82,7 +83,7 @@ impl Waiters {
         for topic in topics {
             by_topic.entry(topic.clone()).or_default().insert(id, Arc::clone(&signal));
         }
-        Ok(scopeguard::guard(signal, move |_| {
+        Ok(DropGuard::new(signal, move |_| {
             let _places = places;
             let mut by_topic = self.by_topic.lock();
             for topic in topics {

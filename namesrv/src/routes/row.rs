@@ -190,9 +190,7 @@ impl QueueConfig {
     pub(super) fn encoded(&self) -> [u8; 17] {
         let mut bytes = [0; 17];
         let numbers = [self.read_queues, self.write_queues, self.perm, self.sys_flag];
-        for (place, number) in bytes.chunks_exact_mut(4).zip(numbers) {
-            place.copy_from_slice(&number.to_le_bytes());
-        }
+        bytes[..16].copy_from_slice(numbers.map(u32::to_le_bytes).as_flattened());
         bytes[16] = u8::from(self.order);
         bytes
     }

@@ -7,8 +7,8 @@ use parking_lot::Mutex;
 use crate::machine::NodeId;
 use crate::types::Peer;
 
-/// The address at which each member is dialled. Openraft does not follow changes: it keeps the address that a member
-/// had when its connection was made, whatever the membership says later.
+/// The address at which each member is dialled. It differs from the one in the membership if the member was found
+/// elsewhere.
 #[derive(Default)]
 pub(crate) struct MemberAddresses(Mutex<BTreeMap<NodeId, MemberAddress>>);
 

@@ -277,9 +277,9 @@ mod tests {
         let empty = samples::empty(2);
         assert_eq!(judge(&hello(), "names", &empty), Verdict::Join(Uuid::from_u128(7)));
         let stranger = Hello { to_disk: Some(Uuid::from_u128(1)), ..hello() };
-        assert!(matches!(judge(&stranger, "names", &empty), Verdict::Refuse(_)));
+        std::assert_matches!(judge(&stranger, "names", &empty), Verdict::Refuse(_));
         let without_cluster = Hello { cluster: None, ..hello() };
-        assert!(matches!(judge(&without_cluster, "names", &empty), Verdict::Refuse(_)));
+        std::assert_matches!(judge(&without_cluster, "names", &empty), Verdict::Refuse(_));
     }
 
     #[test]

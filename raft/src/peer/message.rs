@@ -2,10 +2,12 @@
 //!
 //! New variants are added at the end only. A new request has a minimum version ([`PeerRequest::min_version`]), and a
 //! new response answers new requests only.
+//!
+//! Some fields are types of openraft, whose encoding may change with its version. The tests hold their bytes.
 
 use bytes::Bytes;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse,
 };
 use serde::{Deserialize, Serialize};
@@ -21,9 +23,9 @@ pub(crate) enum PeerRequest {
     /// AppendEntries of the Raft paper. Without entries it is a heartbeat.
     Append(AppendEntriesRequest<TypeConfig>),
     /// RequestVote of the Raft paper.
-    Vote(VoteRequest),
+    Vote(CandidateRequest),
     /// Asks whether the other replica would vote for the sender (Raft thesis, 9.6).
-    PreVote(VoteRequest),
+    PreVote(CandidateRequest),
     /// Leadership transfer (Raft thesis, 3.10).
     Transfer(TransferLeaderRequest<TypeConfig>),
     /// Begins a snapshot. Its chunks follow.
@@ -58,7 +60,7 @@ impl PeerRequest {
 #[derive(Serialize, Deserialize)]
 pub(crate) enum PeerResponse {
     /// To `Append`.
-    Append(AppendEntriesResponse<TypeConfig>),
+    Append(AppendResponse),
     /// To `Vote` and `PreVote`.
     Vote(VoteResponse),
     /// To `Transfer`.
@@ -81,7 +83,7 @@ pub(crate) enum PeerResponse {
     Pong,
     /// This replica has too many calls in progress.
     Overloaded,
-    /// This replica cannot answer, because openraft has stopped or its disk has failed. A `Call` was not executed.
+    /// This replica cannot answer, because openraft has stopped, or its disk has failed or hangs. A `Call` was not executed.
     Failed(String),
     /// To `LeaderGone`: this replica agrees. `last` is the last entry of its log.
     LeaderGone { last: Option<LogId> },
@@ -89,25 +91,78 @@ pub(crate) enum PeerResponse {
     LeaderNotGone,
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::codec::encode;
+/// What a candidate tells a voter.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct CandidateRequest {
+    vote: Vote,
+    last_log_id: Option<LogId>,
+    /// Whether the leader of the term before has handed over to the candidate, or has ended.
+    is_transfer: bool,
+}
 
-    /// A released replica knows requests and responses by their positions.
-    #[test]
-    fn released_variants_keep_their_positions() {
-        let position =
-            |bytes: Vec<u8>| u32::from_le_bytes([bytes[0], bytes[1], bytes[2], bytes[3]]);
-        let of_request = |request: PeerRequest| position(encode(&request).expect("small"));
-        let of_response = |response: PeerResponse| position(encode(&response).expect("small"));
-        assert_eq!(of_request(PeerRequest::SnapshotEnd), 6);
-        assert_eq!(of_request(PeerRequest::Call(Bytes::new())), 8);
-        assert_eq!(of_request(PeerRequest::Ping), 9);
-        assert_eq!(of_response(PeerResponse::Received), 3);
-        assert_eq!(of_response(PeerResponse::NotLeader), 7);
-        assert_eq!(of_response(PeerResponse::Failed(String::new())), 12);
-        assert_eq!(PeerRequest::Ping.min_version(), PROTOCOL_VERSION);
-        assert!(PeerRequest::LeaderGone { vote: Vote::new(1, 1) }.min_version() > PROTOCOL_VERSION);
+impl From<VoteRequest> for CandidateRequest {
+    fn from(request: VoteRequest) -> CandidateRequest {
+        let VoteRequest { vote, last_log_id, leadership_transfer_from } = request;
+        CandidateRequest { vote, last_log_id, is_transfer: leadership_transfer_from.is_some() }
     }
 }
+
+impl CandidateRequest {
+    /// The request for a voter that holds the vote `held`.
+    ///
+    /// A transfer overrides only the lease of the leader that it comes from, so openraft wants that leader's vote. It need
+    /// not be sent: the candidate stands in the term after that leader's, and each term has only one leader.
+    pub(crate) fn into_request(self, held: Option<Vote>) -> VoteRequest {
+        let CandidateRequest { vote, last_log_id, is_transfer } = self;
+        let leadership_transfer_from = held.filter(|held| {
+            let next_term = held.leader_id.term.checked_add(1);
+            is_transfer && held.committed && next_term == Some(vote.leader_id.term)
+        });
+        VoteRequest { vote, last_log_id, leadership_transfer_from }
+    }
+}
+
+/// What a follower answers to an append.
+#[derive(Serialize, Deserialize)]
+pub(crate) enum AppendResponse {
+    /// All entries are durable.
+    Success,
+    /// No release sends this. It keeps the positions of the next two.
+    Unused,
+    /// The follower lacks the entry before those of the append.
+    Conflict,
+    /// The sender is not the leader any more.
+    HigherVote(Vote),
+}
+
+impl From<AppendResult<TypeConfig>> for AppendResponse {
+    fn from(result: AppendResult<TypeConfig>) -> AppendResponse {
+        match result {
+            Ok(_) => AppendResponse::Success,
+            // Without a hint the leader finds the last common entry by a binary search.
+            Err(AppendError::Conflict { log_id: _, hint: _ }) => AppendResponse::Conflict,
+            Err(AppendError::HigherVote(vote)) => AppendResponse::HigherVote(vote),
+        }
+    }
+}
+
+impl AppendResponse {
+    /// The result of an append of the entries after `previous`, up to `last`. `None`: this cannot be its response.
+    pub(crate) fn into_result(
+        self,
+        previous: Option<LogId>,
+        last: Option<LogId>,
+    ) -> Option<AppendResult<TypeConfig>> {
+        Some(match self {
+            AppendResponse::Success => Ok(last),
+            AppendResponse::Unused => return None,
+            AppendResponse::Conflict => {
+                Err(AppendError::Conflict { log_id: previous?, hint: None })
+            }
+            AppendResponse::HigherVote(vote) => Err(AppendError::HigherVote(vote)),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests;

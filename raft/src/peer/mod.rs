@@ -16,6 +16,7 @@
 //! | [`calls`] | both sides of the application's calls and of read-index requests, many at a time |
 //! | `connection` | one call at a time, on a connection that outlives its callers |
 //! | [`rpc`] | both sides of openraft's appends, votes and leadership transfers |
+//! | `backpressure` | holds the leader back while a follower's disk or machine does not keep up |
 //! | `commit_updates` | leaves out appends that only tell the commit index, when a batch follows |
 //! | `snapshots` | both sides of a snapshot's transfer |
 //! | [`server`] | accepts connections |
@@ -24,6 +25,7 @@
 use std::io;
 
 pub(crate) mod addresses;
+mod backpressure;
 pub(crate) mod calls;
 mod commit_updates;
 mod connection;

@@ -4,7 +4,7 @@
 //! Openraft must not confuse a slow peer with an absent one. So only a connection that breaks or cannot be made is
 //! `Unreachable`, after which openraft waits before it tries again. A call's deadline that passes is a `Timeout`.
 //!
-//! Openraft makes a client for each vote that it requests, and drops it when the time is up. The next client takes
+//! Openraft makes a client for each vote that it requests, and drops it when the call ends. The next client takes
 //! over the connection, even if it is still being dialled.
 
 use std::collections::BTreeMap;
@@ -13,7 +13,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::Stream;
-use openraft::async_runtime::WatchReceiver as _;
 use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{
     NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable,
@@ -21,8 +20,7 @@ use openraft::errors::{
 use openraft::network::v2::RaftNetworkV2;
 use openraft::network::{RPCOption, RPCTypes, stream_append_sequential};
 use openraft::raft::{
-    AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
-    TransferLeaderResponse,
+    AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
 };
 use openraft::{AnyError, RaftNetworkFactory};
 use parking_lot::Mutex;
@@ -37,7 +35,7 @@ use super::hello::Purpose;
 use super::message::{PeerRequest, PeerResponse};
 use super::refusals::RefusalLog;
 use super::version::ProcessId;
-use super::{snapshots, unexpected_request};
+use super::{backpressure, snapshots, unexpected_request};
 use crate::blocking::{LARGE_BYTES, poll_blocking_if};
 use crate::large;
 use crate::machine::{Index, NodeId};
@@ -206,17 +204,17 @@ impl PeerClient {
         &mut self,
         previous: Option<Index>,
         last: Option<Index>,
-        response: &AppendEntriesResponse<TypeConfig>,
+        result: &AppendResult<TypeConfig>,
     ) {
         // In a heartbeat, `previous` is always an entry that the peer has acknowledged.
         let was_acknowledged = previous.is_some()
             && (self.target.purpose == Purpose::Heartbeat || previous <= self.acknowledged);
-        match response {
-            AppendEntriesResponse::Success => {
+        match result {
+            Ok(_) => {
                 self.has_lost_entries &= last < self.acknowledged;
                 self.acknowledged = self.acknowledged.max(last);
             }
-            AppendEntriesResponse::Conflict if was_acknowledged && !self.has_lost_entries => {
+            Err(AppendError::Conflict { .. }) if was_acknowledged && !self.has_lost_entries => {
                 self.has_lost_entries = true;
                 tracing::warn!(
                     peer = self.target.id,
@@ -250,31 +248,30 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         &mut self,
         rpc: Append,
         option: RPCOption,
-    ) -> RpcResult<AppendEntriesResponse<TypeConfig>> {
+    ) -> RpcResult<AppendResult<TypeConfig>> {
         let bytes = command_bytes(&rpc);
         // An append that times out too early is sent again in full, which adds load to a machine that is already busy.
         let within = match self.target.purpose {
             Purpose::Heartbeat => option.hard_ttl(),
             _ => option.hard_ttl().max(self.target.silence_max) + large::time_for_append(bytes),
         };
-        let previous = rpc.prev_log_id.as_ref().map(|id| id.index);
-        let last = rpc.entries.last().map(|entry| entry.log_id.index).or(previous);
+        let (previous, last) = (rpc.prev_log_id, rpc.last_log_id());
         let request = PeerRequest::Append(rpc);
         let call = self.call(RPCTypes::AppendEntries, &request, within);
-        match poll_blocking_if(bytes >= LARGE_BYTES, call).await? {
-            PeerResponse::Append(response) => {
-                self.note_acknowledged(previous, last, &response);
-                Ok(response)
-            }
-            _ => Err(self.unexpected_response()),
-        }
+        let result = match poll_blocking_if(bytes >= LARGE_BYTES, call).await? {
+            PeerResponse::Append(response) => response.into_result(previous, last),
+            _ => None,
+        };
+        let result = result.ok_or_else(|| self.unexpected_response())?;
+        self.note_acknowledged(previous.map(|id| id.index), last.map(|id| id.index), &result);
+        Ok(result)
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
         appends: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, RpcResult<BoxStream<'s, RpcResult<StreamAppendResult<TypeConfig>>>>>
+    ) -> BoxFuture<'s, RpcResult<BoxStream<'s, RpcResult<AppendResult<TypeConfig>>>>>
     where
         S: Stream<Item = Append> + Send + Unpin + 'static,
     {
@@ -283,14 +280,17 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
     }
 
     async fn vote(&mut self, rpc: VoteRequest, option: RPCOption) -> RpcResult<VoteResponse> {
-        match self.call(RPCTypes::Vote, &PeerRequest::Vote(rpc), option.hard_ttl()).await? {
+        match self.call(RPCTypes::Vote, &PeerRequest::Vote(rpc.into()), option.hard_ttl()).await? {
             PeerResponse::Vote(response) => Ok(response),
             _ => Err(self.unexpected_response()),
         }
     }
 
     async fn pre_vote(&mut self, rpc: VoteRequest, option: RPCOption) -> RpcResult<VoteResponse> {
-        match self.call(RPCTypes::Vote, &PeerRequest::PreVote(rpc), option.hard_ttl()).await? {
+        match self
+            .call(RPCTypes::Vote, &PeerRequest::PreVote(rpc.into()), option.hard_ttl())
+            .await?
+        {
             PeerResponse::Vote(response) => Ok(response),
             _ => Err(self.unexpected_response()),
         }
@@ -336,41 +336,39 @@ pub(super) async fn serve(
     let connection = core.contact.connected(process);
     let raft = &core.raft;
     let mut answered = Ok(());
-    let mut received_early = None;
     loop {
-        let received = match received_early.take() {
-            Some(received) => received,
-            None => frames.receive::<PeerRequest>().await,
-        };
-        let Some((id, request)) = received? else { return answered };
+        let Some((id, request)) = frames.receive().await? else { return answered };
         let response = match request {
             PeerRequest::Append(append) => {
-                let vote = append.vote;
-                // Openraft answers a heartbeat only when all entries are durable, and a large one may take longer than
-                // an election timeout. The leader then gives up and sends the next heartbeat. That one must reach
-                // openraft, so the earlier one is left without an answer.
-                let large_entries = core.store.log.large_entries();
-                large_entries.note(command_bytes(&append));
-                let may_be_abandoned = append.entries.is_empty() && large_entries.are_in_flight();
-                let appended = tokio::select! {
-                    biased;
-                    appended = raft.append_entries(append) => appended,
-                    next = frames.receive(), if may_be_abandoned => {
-                        if raft.server_metrics().borrow_watched().vote == vote {
-                            connection.heard(vote);
-                        }
-                        received_early = Some(next);
-                        continue;
-                    }
-                };
+                let (vote, is_heartbeat) = (append.vote, append.entries.is_empty());
+                if !is_heartbeat {
+                    backpressure::wait_for_machine(core).await;
+                    core.store.log.large_entries().note(command_bytes(&append));
+                }
+                let appended = raft.append_entries(append).await;
                 // An append from a deposed leader does not count as contact with the leader.
-                if !matches!(appended, Ok(AppendEntriesResponse::HigherVote(_)) | Err(_)) {
+                if !matches!(appended, Ok(Err(AppendError::HigherVote(_))) | Err(_)) {
                     connection.heard(vote);
                 }
-                appended.map(PeerResponse::Append)
+                appended.map(|result| {
+                    if result.is_ok()
+                        && is_heartbeat
+                        && let Some(waited) = backpressure::disk_hangs(core)
+                    {
+                        return PeerResponse::Failed(format!(
+                            "no disk sync has ended for {waited:.0?}"
+                        ));
+                    }
+                    PeerResponse::Append(result.into())
+                })
             }
-            PeerRequest::Vote(vote) => raft.vote(vote).await.map(PeerResponse::Vote),
-            PeerRequest::PreVote(vote) => raft.pre_vote(vote).await.map(PeerResponse::Vote),
+            PeerRequest::Vote(request) => {
+                let held = core.read_state(|state| *state.vote_ref()).await;
+                raft.vote(request.into_request(held)).await.map(PeerResponse::Vote)
+            }
+            PeerRequest::PreVote(request) => {
+                raft.pre_vote(request.into_request(None)).await.map(PeerResponse::Vote)
+            }
             PeerRequest::Transfer(transfer) => raft
                 .handle_transfer_leader(transfer)
                 .await

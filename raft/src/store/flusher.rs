@@ -96,6 +96,29 @@ impl Flusher {
     }
 }
 
+/// When the oldest entries that are not durable yet were appended.
+#[derive(Default)]
+pub(super) struct Unsynced {
+    /// Of those that the running sync covers.
+    in_sync: Option<Instant>,
+    /// Of those that wait for the next sync.
+    waiting: Option<Instant>,
+}
+
+impl Unsynced {
+    pub(super) fn note_append(&mut self) {
+        self.waiting.get_or_insert_with(Instant::now);
+    }
+
+    fn begin_sync(&mut self) {
+        self.in_sync = self.in_sync.or(self.waiting.take());
+    }
+
+    pub(super) fn delay(&self) -> Duration {
+        self.in_sync.or(self.waiting).map_or_default(|since| since.elapsed())
+    }
+}
+
 fn stopped() -> io::Error {
     io::Error::other("the store is closed")
 }
@@ -114,8 +137,10 @@ impl FlushState {
     async fn sync(&mut self) -> io::Result<()> {
         self.log.syncs.fetch_add(1, Ordering::Relaxed);
         self.sync_at = None;
+        self.log.unsynced.lock().begin_sync();
         let mark = self.log.write_out()?;
         self.log.disk.sync().await?;
+        self.log.unsynced.lock().in_sync = None;
         if self.mark != Some(mark) {
             mark.put(&*self.log.disk)?;
             self.mark = Some(mark);

@@ -17,13 +17,14 @@ mod tail;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use openraft::storage::RaftLogStorage;
 use openraft::{LogIdOptionExt as _, OptionalSend};
 use parking_lot::Mutex;
 
 use self::tail::Tail;
-use super::flusher::Flusher;
+use super::flusher::{Flusher, Unsynced};
 use super::mark::Mark;
 use super::record::{DiskLogId, DiskVote, Meta, end_key, head_key, put_meta};
 use super::sweeper::Sweeper;
@@ -71,6 +72,7 @@ pub(super) struct RaftLog {
     large_entries: LargeEntries,
     /// How often the flusher has synced the disk.
     pub(super) syncs: AtomicU64,
+    pub(super) unsynced: Mutex<Unsynced>,
 }
 
 #[derive(Debug, Default)]
@@ -210,6 +212,17 @@ impl LogStore {
         self.log.contents.lock().tail.log_bytes
     }
 
+    /// The bytes of the committed entries after `index`, roughly.
+    pub(crate) fn committed_bytes_after(&self, index: Index) -> u64 {
+        let contents = self.log.contents.lock();
+        contents.tail.bytes_between(index, index_of(contents.committed))
+    }
+
+    /// For how long the oldest entry that is not durable has waited for the disk. Zero if there is none.
+    pub(crate) fn sync_delay(&self) -> Duration {
+        self.log.unsynced.lock().delay()
+    }
+
     /// The large entries that this replica has appended, or is about to.
     pub(crate) fn large_entries(&self) -> &LargeEntries {
         &self.log.large_entries
@@ -254,6 +267,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         I::IntoIter: OptionalSend,
     {
         self.put_entries(entries)?;
+        self.log.unsynced.lock().note_append();
         self.flusher.complete(appended);
         if self.log.contents.lock().unwritten_bytes > UNWRITTEN_BYTES_MAX {
             self.flusher.sync().await?;

@@ -192,7 +192,7 @@ impl RaftStateMachine<TypeConfig> for MachineStore {
                         // A joint configuration is only a transition between memberships, so the machine is not told.
                         if membership.get_joint_config().len() == 1 {
                             let voters: Vec<NodeId> = membership.voter_ids().collect();
-                            let learners: Vec<NodeId> = membership.learner_ids().collect();
+                            let learners: Vec<NodeId> = membership.non_write_voter_ids().collect();
                             self.machine.note_members(log_id.index, &voters, &learners);
                         }
                         Bytes::new()

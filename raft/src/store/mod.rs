@@ -115,7 +115,7 @@ fn untrusted(what: impl std::fmt::Display) -> io::Error {
 }
 
 /// The index of an entry, or 0 if there is none.
-fn index_of(log_id: Option<LogId>) -> u64 {
+pub(crate) fn index_of(log_id: Option<LogId>) -> u64 {
     log_id.map_or(0, |log_id| log_id.index)
 }
 

@@ -275,11 +275,12 @@ impl SnapshotStore {
         let (mut writer, mut pending) = (self.begin(), Vec::new());
         for section in sections {
             add_section(&mut pending, &section)?;
-            for chunk in pending.chunks_exact(CHUNK_BYTES_MAX) {
+            let (chunks, rest) = pending.as_chunks::<CHUNK_BYTES_MAX>();
+            for chunk in chunks {
                 writer.put(chunk)?;
                 writer.pause().await;
             }
-            pending.drain(..pending.len() - pending.len() % CHUNK_BYTES_MAX);
+            pending.drain(..pending.len() - rest.len());
         }
         if !pending.is_empty() {
             writer.put(&pending)?;

@@ -11,4 +11,4 @@ mod script;
 mod snapshot;
 mod suite;
 pub(crate) mod toy;
-mod words;
+pub(crate) mod words;

@@ -38,7 +38,7 @@ pub(crate) const PATIENT_ELECTION_MAX: Duration = Duration::from_secs(3);
 
 /// A latency of syncs that is longer than a test.
 pub(crate) const STUCK: RangeInclusive<Duration> =
-    Duration::from_secs(3_600)..=Duration::from_secs(3_600);
+    Duration::from_hours(1)..=Duration::from_hours(1);
 
 pub(crate) fn soon() -> Instant {
     Instant::now() + DEADLINE

@@ -97,7 +97,7 @@ async fn a_silent_connection_is_closed_although_calls_keep_coming() {
     until("a call finds no connection", async || {
         let deadline = Instant::now() + PATIENT_ELECTION_MIN / 10;
         let error = nodes[0].replica.call(lead.id(), Vec::new(), deadline).await.unwrap_err();
-        error.to_string().contains("not sent").then_some(()).ok_or(error)
+        error.to_string().contains("not sent").ok_or(error)
     })
     .await;
 }

@@ -12,6 +12,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::cluster::{Cluster, leader, soon, until, until_all_read};
 use crate::machine::{LONG, URGENT};
+use crate::network::Trouble;
 
 const ENTRY_BYTES: usize = 16 << 20;
 /// For this long, the replicas assume that a silent peer is still syncing an entry of `ENTRY_BYTES`.
@@ -47,14 +48,18 @@ async fn the_leader_stays_and_reads_go_on_while_all_disks_write_a_large_entry() 
 
 #[tokio::test]
 async fn a_read_at_the_leader_outlasts_a_round_that_fails_beside_a_large_entry() {
-    let (cluster, nodes) = Cluster::of([1, 2, 3]).simulated().await;
+    let (cluster, nodes) = Cluster::patient([1, 2, 3]).with_networks().await;
     let lead = leader(&nodes).await;
     block_disks(&cluster, true);
     let meanwhile = async {
         until("all write it", || cluster.disks.values().all(SimulatedDisk::has_blocked)).await;
+        // The followers fall silent, as those of the former release do while they sync.
+        let network = &cluster.networks[&lead.id()];
+        cluster.common.peers.values().for_each(|address| network.set(address, Trouble::Held));
         let opening = async {
             // A round fails after this time at the latest.
             sleep(cluster.common.election_timeout_max + Duration::from_millis(100)).await;
+            network.heal();
             block_disks(&cluster, false);
         };
         tokio::join!(lead.replica.read_index(soon(), None), opening).0
@@ -98,7 +103,7 @@ async fn the_largest_command_is_replicated_and_a_larger_one_is_refused() {
     // Eight bytes say how long the text is.
     let word = |bytes| "x".repeat(bytes as usize - 8);
     let refused = leader(&nodes).await.propose(word(COMMAND_BYTES_MAX + 1)).await;
-    assert!(matches!(refused, Err(ProposeError::TooLarge(_))));
+    std::assert_matches!(refused, Err(ProposeError::TooLarge(_)));
     leader(&nodes).await.propose(word(COMMAND_BYTES_MAX)).await.expect("it fits");
 }
 

@@ -1,6 +1,7 @@
 //! Whole replicas with real sockets and disks, which drive a small machine.
 
 mod addresses;
+mod backpressure;
 mod batches;
 mod catching_up;
 mod cluster;

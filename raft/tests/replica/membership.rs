@@ -21,7 +21,7 @@ fn is_member_4(status: &Status) -> bool {
 #[track_caller]
 fn assert_refused<T>(result: Result<T, MemberError>, words: &str) {
     let error = result.map(drop).expect_err(words);
-    assert!(matches!(&error, MemberError::Refused(why) if why.contains(words)), "{error}");
+    std::assert_matches!(&error, MemberError::Refused(why) if why.contains(words), "{error}");
 }
 
 /// Voter 3 has lost its disk, and an empty replica answers at its address. Learner 4 has caught up, and is down.
@@ -82,7 +82,7 @@ async fn members_can_be_changed_right_after_an_election() {
     first.replica.add_learner(4, address, soon()).await.expect("add 4");
     new.until("4 has data", is_member_4).await;
     let at_follower = nodes[0].replica.promote(4, soon()).await;
-    assert!(matches!(at_follower, Err(MemberError::NotLeader { .. })), "{at_follower:?}");
+    std::assert_matches!(at_follower, Err(MemberError::NotLeader { .. }));
     take_over(&first, &nodes[0]).await;
     nodes[0].replica.promote(4, soon()).await.expect("promote 4");
     take_over(&nodes[0], &nodes[1]).await;
@@ -125,7 +125,11 @@ async fn a_change_is_refused_if_the_members_have_changed_since_it_was_checked() 
     take_over(&nodes[0], &first).await;
     leader([&first]).await;
     let added = adding.await;
-    assert!(matches!(added, Err(MemberError::Refused(_))), "a number was given again: {added:?}");
+    std::assert_matches!(
+        added,
+        Err(MemberError::Refused(_)),
+        "a number was given again: {added:?}"
+    );
 }
 
 /// Returns at the first moment at which the new leader knows that it leads.
@@ -151,8 +155,26 @@ async fn a_replica_whose_addition_is_not_committed_yet_does_not_say_that_it_was_
         added = lead.replica.add_learner(4, address, soon()) => panic!("no quorum has synced it: {added:?}"),
         answers = asking => answers,
     };
-    assert!(matches!(read, Err(ReadError::NotMember | ReadError::NoLeader)), "{read:?}");
-    assert!(matches!(call, Err(CallError::NotSent(_))), "{call:?}");
+    std::assert_matches!(read, Err(ReadError::NotMember | ReadError::NoLeader));
+    std::assert_matches!(call, Err(CallError::NotSent(_)));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_voter_is_removed_with_one_entry_although_the_caller_gives_up() {
+    let (cluster, nodes) = Cluster::patient([1, 2, 3]).simulated().await;
+    let lead = leader(&nodes).await;
+    let gone = nodes.iter().map(Node::id).find(|id| *id != lead.id()).expect("there are three");
+    let last_index = || lead.replica.log_counters().last_index;
+    let before = last_index();
+    let slow = Duration::from_secs(2);
+    cluster.disks.values().for_each(|disk| disk.set_sync_latency(Some(slow..=slow)));
+    tokio::select! {
+        removed = lead.replica.remove(gone, soon()) => panic!("no quorum has synced it: {removed:?}"),
+        () = until("the entry is appended", || last_index() > before) => {}
+    }
+    cluster.disks.values().for_each(|disk| disk.set_sync_latency(None));
+    let status = lead.until("it is removed", |status| !status.includes(gone)).await;
+    assert_eq!((status.members.len(), status.membership_index), (2, before + 1));
 }
 
 /// After a power cut, a replica that was just added knows only memberships from before its addition.
@@ -205,7 +227,7 @@ async fn a_replica_whose_addition_was_lost_can_be_added_again() {
         tokio::spawn(node.stop());
     }
     let added = adding.await.unwrap();
-    assert!(matches!(added, Err(MemberError::Unknown(_))), "{added:?}");
+    std::assert_matches!(added, Err(MemberError::Unknown(_)));
     let mut nodes = Vec::new();
     for (id, disk) in cluster.disks.clone() {
         nodes.push(cluster.start_on(cluster.config(id), disk.crash(Loss::Lost)).await);

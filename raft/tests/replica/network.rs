@@ -44,6 +44,11 @@ impl TestNetwork {
         self.troubles.send_modify(|troubles| _ = troubles.insert(address.to_owned(), trouble));
     }
 
+    /// Ends all troubles.
+    pub(crate) fn heal(&self) {
+        self.troubles.send_modify(BTreeMap::clear);
+    }
+
     /// How many attempts to connect were refused.
     pub(crate) fn refused(&self) -> usize {
         self.refused.load(Ordering::Relaxed)

@@ -6,6 +6,7 @@
 //! nulls. Source: RocketMQ `RemotingSerializable`, `RemotingCommand`.
 
 use std::borrow::Cow;
+use std::fmt::NumBuffer;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::de::Error as _;
@@ -55,7 +56,7 @@ pub(crate) fn encode_after_id(command: &RemotingCommand, dst: &mut BytesMut) {
 
 fn put_number(dst: &mut BytesMut, before: &str, number: i32) {
     dst.put_slice(before.as_bytes());
-    dst.put_slice(itoa::Buffer::new().format(number).as_bytes());
+    dst.put_slice(number.format_into(&mut NumBuffer::new()).as_bytes());
 }
 
 fn put_string(dst: &mut BytesMut, text: &str) {

@@ -3,6 +3,7 @@
 mod slots;
 
 use std::io;
+use std::mem::DropGuard;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -124,7 +125,7 @@ pub async fn serve<L: Listener>(
         let stop = Stop { drain: slot.end.clone(), close: close.clone() };
         tasks.spawn(async move {
             handler.accepted();
-            scopeguard::defer!(handler.released());
+            let _released = DropGuard::new((), |()| handler.released());
             let mut io = AcceptedStream::new(io, security.keys().cloned());
             let mut opening = Opening::new(id, peer);
             opening.read(&mut io, &*handler, &limits.connection, &stop).await;

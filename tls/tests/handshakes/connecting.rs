@@ -57,7 +57,7 @@ async fn a_server_of_plain_text_is_told_from_one_that_is_not_trusted() {
             far.write_all(refusal).await.expect("written");
         };
         let (connected, ()) = tokio::join!(client.connect_if_served(near, ADDRESS), server);
-        assert!(matches!(connected, Ok(None)), "{}: {connected:?}", refusal.escape_ascii());
+        std::assert_matches!(connected, Ok(None), "{}: {connected:?}", refusal.escape_ascii());
     }
     let (near, far) = connection();
     let accepted = AcceptedStream::new(far, Some(foreign.keys(&["server.example"])));

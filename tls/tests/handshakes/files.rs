@@ -44,7 +44,7 @@ fn errors_name_the_file_and_what_is_wrong_with_it() {
         let error = TlsKeys::load(wrong).expect_err(problem).to_string();
         assert_contains(&error, &[&format!("/{file}: "), problem]);
     }
-    assert!(matches!(TlsKeys::load(with_key(None)), Err(TlsError::Half)));
+    std::assert_matches!(TlsKeys::load(with_key(None)), Err(TlsError::Half));
 }
 
 #[tokio::test]

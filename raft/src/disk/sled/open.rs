@@ -8,7 +8,6 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
-use rustix::fs::{FlockOperation, flock};
 
 use super::{ChangedRows, MarkFile, Sled, SledDisk, SledDiskRows, Wal, sync_and_evict, wal};
 use crate::planted;
@@ -225,15 +224,15 @@ fn clear_leftovers(dir: &Path, wait: Duration) -> io::Result<bool> {
     // sled mistakes a failed read for a torn write, and erases what follows. So the file is read into the page cache first.
     io::copy(&mut &data, &mut io::sink())?;
     // Closing is not enough: a child process that another thread is starting shares the file and its lock for a moment.
-    flock(&data, FlockOperation::Unlock)?;
+    data.unlock()?;
     Ok(true)
 }
 
 /// Tries to take sled's file lock, without waiting.
 fn lock(data: &File) -> io::Result<bool> {
-    match flock(data, FlockOperation::NonBlockingLockExclusive) {
+    match data.try_lock() {
         Ok(()) => Ok(true),
-        Err(rustix::io::Errno::WOULDBLOCK) => Ok(false),
+        Err(fs::TryLockError::WouldBlock) => Ok(false),
         Err(error) => Err(error.into()),
     }
 }

@@ -105,7 +105,7 @@ async fn a_second_opening_is_refused_with_the_way_out() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let _disk = SledDisk::open(dir.path(), CACHE_BYTES).expect("opens");
     let error = SledDisk::open(dir.path(), CACHE_BYTES).expect_err("it is locked");
-    assert!(matches!(error, DiskOpenError::InUse { .. }), "{error}");
+    std::assert_matches!(error, DiskOpenError::InUse { .. }, "{error}");
     assert!(error.to_string().contains("stop that process"), "{error}");
 }
 
@@ -173,5 +173,5 @@ fn a_directory_that_cannot_be_made_is_refused() {
     let file = dir.path().join("file");
     fs::write(&file, b"").expect("written");
     let error = SledDisk::open(&file.join("below"), CACHE_BYTES).expect_err("not a directory");
-    assert!(matches!(error, DiskOpenError::Io { .. }), "{error}");
+    std::assert_matches!(error, DiskOpenError::Io { .. }, "{error}");
 }

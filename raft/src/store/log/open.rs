@@ -38,8 +38,8 @@ impl RaftLog {
             // The rest of an entry whose append or removal a crash has cut short.
             disk.remove(Table::Log, &key)?;
         }
-        let (writing, large_entries, syncs) = Default::default();
-        Ok(RaftLog { disk, contents: contents.into(), writing, large_entries, syncs })
+        let (writing, large_entries, syncs, unsynced) = Default::default();
+        Ok(RaftLog { disk, contents: contents.into(), writing, large_entries, syncs, unsynced })
     }
 
     /// Checks that the snapshot covers all purged entries, and that the last committed entry is in the snapshot or the log.

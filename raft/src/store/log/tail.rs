@@ -61,6 +61,13 @@ impl Tail {
         self.entries.range(self.position(first)..self.position(end.max(first))).cloned().collect()
     }
 
+    /// The size of the entries with `after < index ≤ last`, in memory or not.
+    pub(super) fn bytes_between(&self, after: Index, last: Index) -> u64 {
+        let from = self.sizes.partition_point(|(index, _)| *index <= after);
+        let between = self.sizes.range(from..).take_while(|(index, _)| *index <= last);
+        between.map(|(_, bytes)| bytes).sum()
+    }
+
     /// Drops `first` and all after it.
     pub(super) fn truncate(&mut self, first: Index) {
         self.remove(first, Index::MAX);

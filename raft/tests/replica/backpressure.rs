@@ -1,0 +1,62 @@
+//! Followers whose disks or machines do not keep up hold the leader back.
+
+use std::time::Duration;
+
+use signpost_raft::replica::ProposeError;
+use signpost_testkit::wait::{throughout, until_seen};
+use tokio::time::Instant;
+
+use crate::cluster::{Cluster, leader, propose, soon, until};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_whose_followers_cannot_sync_stops_accepting_writes() {
+    let (cluster, nodes) = Cluster::of([1, 2, 3]).simulated().await;
+    let lead = leader(&nodes).await;
+    cluster.stall_disks_except(lead);
+    let write = || async {
+        let deadline = Instant::now() + cluster.common.election_timeout_max * 3;
+        Ok::<_, String>(lead.replica.propose("lost".into(), None, deadline).await)
+    };
+    let is_refused = |written: &_| matches!(written, Err(ProposeError::NotLeader { .. }));
+    until_seen("a write is refused", write, is_refused).await.ok();
+    lead.until("it reports no leader", |status| status.leader.is_none()).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn linearizable_reads_do_not_wait_for_the_disks_of_the_followers() {
+    let (cluster, nodes) = Cluster::patient([1, 2, 3]).simulated().await;
+    let lead = leader(&nodes).await;
+    cluster.stall_disks_except(lead);
+    let last = lead.replica.log_counters().last_index;
+    let reading = async {
+        let all_have_it = || nodes.iter().all(|node| node.replica.log_counters().last_index > last);
+        until("all have the entry", all_have_it).await;
+        lead.replica.read_index(soon(), None).await
+    };
+    tokio::select! {
+        written = lead.propose("unsynced") => panic!("no quorum has synced it: {written:?}"),
+        round = reading => assert_eq!(round.expect("it is confirmed").index, last),
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_accepts_no_entries_while_much_is_committed_and_not_applied() {
+    let (_cluster, nodes) = Cluster::patient([1, 2, 3]).simulated().await;
+    let lead = leader(&nodes).await;
+    let slow = nodes.iter().find(|node| node.id() != lead.id()).expect("there are three");
+    let last_of_slow = || slow.replica.log_counters().last_index;
+    *slow.held.lock() = lead.replica.log_counters().last_index + 1;
+    let mut last = 0;
+    for _ in 0..2 {
+        last = propose([lead], &"x".repeat(33 << 20)).await;
+    }
+    until("it has both", || last_of_slow() == last).await;
+    // It may get the first of these before it learns that the large entries are committed.
+    for word in ["a", "b", "c"] {
+        propose([lead], word).await;
+        throughout(Duration::from_millis(100), || async { assert!(last_of_slow() <= last + 1) })
+            .await;
+    }
+    *slow.held.lock() = 0;
+    until("it catches up", || last_of_slow() == last + 3).await;
+}
