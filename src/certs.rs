@@ -22,7 +22,7 @@ use crate::units::{ip_of, listed};
 /// The suffix of the names that identify a certificate's owner, and not its host.
 const OWN_DOMAIN: &str = ".signpost";
 
-const DAY: Duration = Duration::from_secs(24 * 3600);
+const DAY: Duration = Duration::from_hours(24);
 /// How long an authority is valid.
 const AUTHORITY_DAYS: u32 = 3650;
 /// The largest certificate or key file that is read.

@@ -11,7 +11,7 @@ use super::{null_is, null_is_default};
 /// The shortest ttl that a registration may ask for. An eighth of it, the pause between read-index rounds, is over 1 ms.
 pub const LEASE_TTL_MIN: Duration = Duration::from_millis(10);
 /// The longest ttl that a registration may ask for.
-pub const LEASE_TTL_MAX: Duration = Duration::from_secs(24 * 3600);
+pub const LEASE_TTL_MAX: Duration = Duration::from_hours(24);
 
 /// Whether a broker can register this address: a DNS name, an IPv4 address or a bracketed IPv6 address, and a port.
 pub fn is_address(address: &str) -> bool {
@@ -24,9 +24,9 @@ pub fn is_address(address: &str) -> bool {
             && label.bytes().all(is_legal)
             && label.trim_matches('-') == label
     };
-    let is_host = match host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
+    let is_host = match host.strip_circumfix('[', ']') {
         Some(inner) => inner.parse::<std::net::Ipv6Addr>().is_ok(),
-        None => host.strip_suffix('.').unwrap_or(host).split('.').all(is_label),
+        None => host.trim_suffix('.').split('.').all(is_label),
     };
     // A DNS name has at most 253 bytes.
     address.len() <= 253 + 6 && is_host && is_port

@@ -40,7 +40,7 @@ const UNCONFIRMED_MS: i64 = 20;
 /// How often the clock is read while messages wait: a timer stands still while the machine sleeps.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 /// How long to wait while there are no delayed messages; an arrival ends it.
-const IDLE: Duration = Duration::from_secs(3600);
+const IDLE: Duration = Duration::from_hours(1);
 /// The limits of one batch of deliveries.
 const BATCH: Limits = Limits { messages: 256, bytes: 4 * 1024 * 1024 };
 

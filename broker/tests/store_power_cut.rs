@@ -23,7 +23,7 @@ const FLUSH: &str = "SIGNPOST_BROKER_POWER_CUT_FLUSH";
 fn options() -> StoreOptions {
     StoreOptions {
         segment_bytes: 16 * 1024,
-        checkpoint_every: Duration::from_secs(3600),
+        checkpoint_every: Duration::from_hours(1),
         write_out_at: 20,
         queue_file_entries: 16,
         index_entries: 64,
@@ -49,7 +49,7 @@ fn message(number: u64) -> StoredMessage {
 async fn child() {
     let mut watched = Watched::here();
     let flush = match std::env::var(FLUSH).as_deref() {
-        Ok("async") => Flush::Async { interval: Duration::from_secs(3600) },
+        Ok("async") => Flush::Async { interval: Duration::from_hours(1) },
         _ => Flush::Sync,
     };
     let options = StoreOptions { flush, ..options() };

@@ -7,7 +7,7 @@ use smart_default::SmartDefault;
 use crate::types::Secret;
 
 /// Longer timeouts and intervals count as this one, a year. So `Duration::MAX` can stand for "no limit".
-pub const DURATION_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
+pub const DURATION_MAX: Duration = Duration::from_hours(365 * 24);
 
 /// Deadlines and limits of a client.
 #[derive(Debug, Clone, SmartDefault)]
@@ -95,7 +95,7 @@ pub(crate) fn parse_replica(given: &str) -> Result<String, OptionsError> {
         return Err(bad("the port must be a number from 0 to 65535"));
     }
     let plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_');
-    let bracketed = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
+    let bracketed = host.strip_circumfix('[', ']');
     let sound = match bracketed {
         Some(v6) => v6.parse::<std::net::Ipv6Addr>().is_ok(),
         None => !host.is_empty() && host.bytes().all(plain),

@@ -10,7 +10,6 @@
 //! While no replica answers, the last table stays, and one warning says so.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -290,7 +289,7 @@ impl WatchTask {
     }
 
     /// Probes the replica until it fails or has lost its quorum.
-    async fn probe(&self, endpoint: &Arc<Endpoint>, begun: Instant) -> Result<Infallible, Cause> {
+    async fn probe(&self, endpoint: &Arc<Endpoint>, begun: Instant) -> Result<!, Cause> {
         let request = Request::read("/livez", Floor::NotIndexed);
         loop {
             sleep(self.options.probe).await;

@@ -328,13 +328,13 @@ mod tests {
         let address = listener.local_addr().expect("an address");
         let (mut caller, request) = (Caller::default(), Request::get("/"));
         let silent = caller.ask(address, &request, Duration::from_millis(1)).await;
-        assert!(matches!(silent, Reply::Lost(_)), "{silent:?}");
+        std::assert_matches!(silent, Reply::Lost(_));
         // A port that is bound and does not listen refuses, and no other test can get it.
         let closed = tokio::net::TcpSocket::new_v4().expect("a socket");
         closed.bind(([127, 0, 0, 1], 0).into()).expect("a port");
         let address = closed.local_addr().expect("an address");
         let refused = caller.ask(address, &request, Duration::from_secs(1)).await;
-        assert!(matches!(refused, Reply::NotSent(_)), "{refused:?}");
+        std::assert_matches!(refused, Reply::NotSent(_));
     }
 
     #[test]

@@ -271,7 +271,7 @@ mod tests {
             ("cluster-id", |c| c.cluster_name.clear()),
             ("scan-interval", |c| c.timings.scan_interval = Duration::ZERO),
             ("lease-ttl", |c| c.timings.lease_ttl = Duration::from_secs(1_000_000)),
-            ("call-timeout", |c| c.timings.call_timeout = Duration::from_secs(3600)),
+            ("call-timeout", |c| c.timings.call_timeout = Duration::from_hours(1)),
             ("brake-share", |c| c.brake.share = f64::NAN),
             ("brake-share", |c| c.brake.share = 0.0),
             ("connections-max", |c| c.limits.connections = 0),

@@ -65,7 +65,7 @@ pub fn parse_host_port(text: &str) -> Result<String, String> {
         return Err(format!("{EXPECTED}, without http:// and without a path"));
     }
     let (host, port) = text.rsplit_once(':').ok_or(EXPECTED)?;
-    let bracketed = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
+    let bracketed = host.strip_circumfix('[', ']');
     let is_name = host.bytes().all(|b| b.is_ascii_alphanumeric() || b"-._".contains(&b));
     let is_v6 = bracketed.is_some_and(|v6| v6.parse::<std::net::Ipv6Addr>().is_ok());
     if host.is_empty() || !(is_name || is_v6) || port.parse::<u16>().is_err() {

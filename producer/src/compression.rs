@@ -176,7 +176,7 @@ mod tests {
         assert_eq!(decompress(sys_flag::COMPRESSED, &sent, LIMIT).unwrap(), body);
         assert_eq!(decompress(0x300, &sent, LIMIT).unwrap(), sent);
         let error = decompress(0x401, &sent, LIMIT).unwrap_err();
-        assert!(matches!(error, DecompressError::Unknown(0x400)), "{error}");
+        std::assert_matches!(error, DecompressError::Unknown(0x400), "{error}");
     }
 
     #[test]
@@ -185,7 +185,7 @@ mod tests {
             let (sent, bits) = with(codec).apply(&compressible(LIMIT));
             assert_eq!(decompress(bits, &sent, LIMIT).unwrap().len(), LIMIT, "{codec:?}");
             let error = decompress(bits, &sent, LIMIT - 1).unwrap_err();
-            assert!(matches!(error, DecompressError::TooLarge { .. }), "{codec:?}: {error}");
+            std::assert_matches!(error, DecompressError::TooLarge { .. }, "{codec:?}: {error}");
         }
     }
 

@@ -29,7 +29,7 @@ fn example_of(page: &str) -> String {
     let lines = manual.lines().map(|line| line.get(margin..).unwrap_or_default());
     let lines = lines.skip_while(|line| !matches!(*line, "```rust,no_run" | "```no_run")).skip(1);
     let lines = lines.take_while(|line| *line != "```");
-    lines.map(|line| line.strip_prefix("# ").unwrap_or(line).to_owned() + "\n").collect()
+    lines.map(|line| line.trim_prefix("# ").to_owned() + "\n").collect()
 }
 
 #[test]

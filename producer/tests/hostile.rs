@@ -72,7 +72,7 @@ fn hostile_bodies_cost_no_more_than_the_limit() {
             let _ = judge(body);
         }
         let huge = judge(compress(&bomb));
-        assert!(matches!(huge, Err(DecompressError::TooLarge { .. })), "{name}: {huge:?}");
+        std::assert_matches!(huge, Err(DecompressError::TooLarge { .. }), "{name}: {huge:?}");
         assert!(refused >= MALFORMED, "{name}: only {refused} were bad");
     }
 }

@@ -14,7 +14,7 @@ use serde_json::value::RawValue;
 /// The content of a string, or the literal of any other value; none for null.
 pub(crate) fn text_of(value: &RawValue) -> serde_json::Result<Option<Cow<'_, str>>> {
     let literal = value.get();
-    match literal.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
+    match literal.strip_circumfix('"', '"') {
         None => Ok((literal != "null").then_some(Cow::Borrowed(literal))),
         Some(text) if !text.contains('\\') => Ok(Some(Cow::Borrowed(text))),
         Some(_) => serde_json::from_str(literal).map(|text: String| Some(Cow::Owned(text))),

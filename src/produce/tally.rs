@@ -243,7 +243,7 @@ mod tests {
         (1..=10).for_each(|seconds| tally.count(&sent(1), Duration::from_secs(seconds)));
         tally.finish(None, Duration::ZERO);
         let LatencyMs { p50, p99, max } = tally.latency_ms;
-        assert!(matches!(p50, Some(5_000.0..5_050.0)), "{p50:?}");
+        std::assert_matches!(p50, Some(5_000.0..5_050.0));
         assert_eq!([p99, max], [Some(10_000.0); 2]);
         let report = report(1, &[failed()]);
         assert!(!report.to_string().contains("latency"));

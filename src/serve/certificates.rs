@@ -12,7 +12,7 @@ use signpost_tls::{PortSecurity, TlsKeys};
 use crate::units::{host_of, is_every_address, utc_time};
 
 /// The warning begins this long before a certificate expires.
-const NOTICE: Duration = Duration::from_secs(30 * 24 * 3600);
+const NOTICE: Duration = Duration::from_hours(30 * 24);
 
 /// How often the certificates are checked. Changed files are reloaded about as often.
 const LOOK_INTERVAL: Duration = Duration::from_secs(10);
@@ -129,7 +129,7 @@ mod tests {
 
     #[test]
     fn the_end_is_told_thirty_days_before() {
-        let end = SystemTime::UNIX_EPOCH + Duration::from_secs(1_800_000_000);
+        let end = SystemTime::UNIX_EPOCH + Duration::from_hours(500000);
         let owner = "replica 2";
         let told = |before: Duration| problem(owner, Some(end), end - before);
         assert_eq!(told(NOTICE + Duration::from_secs(1)), None);
@@ -142,7 +142,7 @@ mod tests {
 
     #[test]
     fn a_certificate_that_is_not_valid_yet_is_told_with_its_time() {
-        let begins = SystemTime::UNIX_EPOCH + Duration::from_secs(1_800_000_000);
+        let begins = SystemTime::UNIX_EPOCH + Duration::from_hours(500000);
         let told = |now| too_early("replica 2", Some(begins), now);
         let early = told(begins - Duration::from_secs(1)).expect("a notice");
         signpost_testkit::assert_contains(&early, &["not valid before 2027-01-15", "08:00"]);

@@ -99,7 +99,7 @@ impl From<Vec<String>> for Refused {
 /// clap's message without the `error:` prefix and the usage text.
 pub(super) fn sentence(error: &clap::Error) -> String {
     let said = error.to_string();
-    let said = said.strip_prefix("error: ").unwrap_or(&said);
+    let said = said.trim_prefix("error: ");
     let end = said.find("\n\nUsage:").or_else(|| said.find("\n\nFor more information"));
     said[..end.unwrap_or(said.len())].trim_end().to_owned()
 }

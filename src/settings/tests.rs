@@ -257,7 +257,7 @@ fn slips_in_variables_are_found_and_strangers_left_alone() {
 fn a_subcommand_is_found_without_its_command() {
     let said = parse(&words("promote 4")).expect_err("no command").to_string();
     assert!(said.contains("signpost cluster promote"), "{said}");
-    assert!(matches!(parse(&words("status")).expect("a command").command, Run::Status(_)));
+    std::assert_matches!(parse(&words("status")).expect("a command").command, Run::Status(_));
 }
 
 #[test]

@@ -8,7 +8,7 @@ use signpost_tls::issue::Authority;
 use signpost_tls::{TlsFiles, TlsKeys};
 use tempfile::TempDir;
 
-pub const DAY: Duration = Duration::from_secs(24 * 3600);
+pub const DAY: Duration = Duration::from_hours(24);
 
 pub struct TestAuthority {
     /// It holds `ca.crt`, and the last certificate that was issued with its key.

@@ -74,6 +74,6 @@ where
 /// # Panics
 /// When [`PATIENCE`] is over.
 pub async fn until_true(what: &str, mut holds: impl FnMut() -> bool) {
-    let look = || std::future::ready(holds().then_some(()).ok_or("not in time"));
+    let look = || std::future::ready(holds().ok_or("not in time"));
     signpost_local::retry(PATIENCE, Duration::from_millis(1), look).await.expect(what);
 }

@@ -81,7 +81,7 @@ async fn a_handler_that_panics_before_its_future_gets_the_message_again() {
             std::panic::resume_unwind(Box::new("the first try"));
         }
         done.cancel();
-        async { Ok::<_, std::convert::Infallible>(()) }
+        async { Ok::<_, !>(()) }
     });
     tokio::time::timeout(PATIENCE, running).await.expect("it comes again").expect("closed");
 }
@@ -97,7 +97,7 @@ async fn handlers_run_side_by_side_up_to_the_limit_and_a_stop_waits_for_them() {
     let may_finish = finish.clone();
     let running = member().await.expect("started").run(5, stop.cancelled(), move |_| {
         tell.send_modify(|begun| *begun += 1);
-        may_finish.clone().cancelled_owned().map(Ok::<_, std::convert::Infallible>)
+        may_finish.clone().cancelled_owned().map(Ok::<_, !>)
     });
     let stopping = async {
         begun.wait_for(|begun| *begun >= 5).await.expect("it runs");

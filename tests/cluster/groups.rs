@@ -16,7 +16,7 @@ use crate::support::cluster::{Cluster, Settings};
 use crate::support::group::NAME;
 
 /// No test waits this long, so this timeout never causes an election.
-const LONG: Duration = Duration::from_secs(300);
+const LONG: Duration = Duration::from_mins(5);
 const SHORT: Duration = Duration::from_secs(3);
 /// How long a replica waits for a former master to answer its notice. A stall may take longer, so tests that need the
 /// answer try several times.

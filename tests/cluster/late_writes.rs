@@ -36,7 +36,11 @@ async fn late_writes_change_nothing() {
         for claim in [(1, 10), (2, 2)] {
             let refused = delete(claim, old).await.expect_err("another registration is meant");
             let conflict = refused.conflict();
-            assert!(matches!(conflict, Some(Conflict::Moved | Conflict::Superseded)), "{refused}");
+            std::assert_matches!(
+                conflict,
+                Some(Conflict::Moved | Conflict::Superseded),
+                "{refused}"
+            );
         }
         // A retry of what is registered is no change either.
         let retried = put((2, 1), "topic").await.expect("a retry");
@@ -52,7 +56,7 @@ async fn late_writes_change_nothing() {
         // These PUTs have a seq from before the DELETE, and the DELETE's own seq.
         for seq in [1, 3] {
             let late = put((2, seq), "topic").await.expect_err("removed since");
-            assert!(matches!(late.status(), Some(409 | 410)), "{late}");
+            std::assert_matches!(late.status(), Some(409 | 410), "{late}");
         }
         let late = put((1, 2), "topic").await.expect_err("superseded");
         assert_eq!(late.conflict(), Some(Conflict::Superseded), "{late}");

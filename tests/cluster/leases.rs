@@ -110,7 +110,7 @@ async fn of_20_brokers_12_cut_off_lose_none_until_the_brake_is_released() {
     for wrong in [None, Some("0123456789abcdef0123456789abcdef")] {
         let refused = request(cluster.http(2), Method::POST, path, wrong).await;
         let refused = refused.expect("an answer");
-        assert!(matches!(refused.status, 401 | 403), "{refused:?}");
+        std::assert_matches!(refused.status, 401 | 403, "{refused:?}");
     }
     assert_eq!(listed(&cluster.client()).await.len(), ALL);
     until("the twelve are gone", || async {

@@ -20,7 +20,7 @@ const EMBEDDED_TTL: Duration = Duration::from_secs(10);
 /// They ask each other every second, and a busy machine may cost them one answer.
 const QUIET: Duration = Duration::from_secs(3);
 /// Longer than the whole test.
-const LONG: Duration = Duration::from_secs(600);
+const LONG: Duration = Duration::from_mins(10);
 
 #[tokio::test]
 async fn scripted_brokers_while_all_replicas_are_up() {

@@ -124,7 +124,7 @@ async fn watch(
         let ask = || seen.read(cluster.http(leader), &seen.by_resumed);
         tokio::join!(join_all((0..8).map(|_| ask())), async { cluster.resume(leader) });
         // The reads that arrived before it learned of its successor may all have been refused.
-        let answered = || async { ask().await.then_some(()).ok_or("refused") };
+        let answered = || async { ask().await.ok_or("refused") };
         until("an answer of the resumed leader", answered).await;
     }
     until(what, || async { if enough(&seen) { Ok(()) } else { Err(&seen) } }).await;

@@ -95,11 +95,11 @@ async fn connections_are_bounded_and_silent_ones_are_closed() {
     let mut second = TcpStream::connect(broker.addr()).await.unwrap();
     let mut byte = [0];
     let ended = timeout(PATIENCE, silent.read(&mut byte)).await.expect("it is closed");
-    assert!(matches!(ended, Ok(0) | Err(_)), "nothing was asked, nothing is said: {ended:?}");
+    std::assert_matches!(ended, Ok(0) | Err(_), "nothing was asked, nothing is said: {ended:?}");
     assert!(opened.elapsed() >= Duration::from_millis(500), "{:?}", opened.elapsed());
     // The second connection was refused, or it waited for the place and was then closed as idle too.
     let ended = timeout(PATIENCE, second.read(&mut byte)).await.expect("it is closed");
-    assert!(matches!(ended, Ok(0) | Err(_)), "{ended:?}");
+    std::assert_matches!(ended, Ok(0) | Err(_));
     // This request waits for no disk, so it is answered within the short idle time.
     let answer = Peer::new(&broker, "g", "c").call(28, &[]).await;
     assert_eq!(answer.code, 0, "there is a place again");

@@ -130,6 +130,6 @@ async fn a_broker_ends_if_the_task_that_keeps_its_lease_panics() {
     let names = Client::with_dialer(&config.namesrv, Options::default(), dialer).unwrap();
     let mut broker = Broker::start_with(config, names, PortSecurity::Plain).await.unwrap();
     let exit = timeout(PATIENCE, broker.ended()).await.expect("it ends");
-    assert!(matches!(&exit, Exit::Failed(why) if why.contains("panicked")), "{exit}");
+    std::assert_matches!(&exit, Exit::Failed(why) if why.contains("panicked"), "{exit}");
     assert_eq!(broker.shutdown().await, exit);
 }

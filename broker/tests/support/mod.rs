@@ -153,5 +153,5 @@ pub async fn start(config: &BrokerConfig) -> Broker {
 
 /// Asks until a condition holds.
 pub async fn soon(what: &str, holds: impl AsyncFn() -> bool) {
-    until_within(SOON, what, || async { holds().await.then_some(()).ok_or("not yet") }).await;
+    until_within(SOON, what, || async { holds().await.ok_or("not yet") }).await;
 }

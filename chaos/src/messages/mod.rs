@@ -194,7 +194,7 @@ async fn start(processes: &Processes, names: &Client) -> Result<signpost_mq::Cli
         client.create_topic(TOPIC, QUEUES).await.map_err(|error| error.to_string())?;
         let queues = client.queues(TOPIC).await.map_err(|error| error.to_string())?;
         let is_whole = queues.len() == brokers.len() * QUEUES as usize;
-        is_whole.then_some(()).ok_or_else(|| "not all brokers are registered".to_owned())
+        is_whole.ok_or_else(|| "not all brokers are registered".to_owned())
     });
     ready.await.map_err(|why| Error::new(format!("the brokers do not come up: {why}")))?;
     for consumer in processes.consumers() {

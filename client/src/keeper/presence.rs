@@ -1,6 +1,5 @@
 //! The task that keeps a request open at a replica, so that the name cluster notices when this process ends.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use tokio::sync::{mpsc, watch};
@@ -36,7 +35,7 @@ impl Presence {
         }
     }
 
-    async fn show(&self, epoch: u64) -> Infallible {
+    async fn show(&self, epoch: u64) -> ! {
         let (broker, mut was_reachable) = (&self.broker, true);
         loop {
             let begun = Instant::now();

@@ -96,7 +96,7 @@ fn a_heartbeat_that_fails_is_repeated_soon_and_for_ever() {
         let mut last = Duration::ZERO;
         for round in 0..1000 {
             let (at, outgoing) = refuse(&mut lease, last, refusal.clone());
-            assert!(matches!(outgoing, Outgoing::Heartbeat(_)), "{outgoing:?}");
+            std::assert_matches!(outgoing, Outgoing::Heartbeat(_));
             assert!(at > last && (round == 0 || at - last <= MAX_PAUSE), "{last:?}, then {at:?}");
             last = at;
         }
@@ -112,7 +112,7 @@ fn overloaded_is_obeyed_but_not_until_the_lease_is_lost() {
     let (at, _) = refuse(&mut lease, ms(1), Refusal::NotDone(Some(ms(2000))));
     let (again, _) = next_sent(&mut lease, at);
     assert!(again >= at + ms(2000) && again <= at + ms(2000) + MAX_PAUSE);
-    lease.replied(again, Reply::Refused(Refusal::NotDone(Some(Duration::from_secs(3600)))));
+    lease.replied(again, Reply::Refused(Refusal::NotDone(Some(Duration::from_hours(1)))));
     let (again, _) = next_sent(&mut lease, again);
     assert!(again < TTL, "{again:?}");
 }
@@ -254,7 +254,7 @@ fn a_restored_cluster_may_have_the_registration_so_it_is_told_of_the_stop() {
     let (at, _) = refuse(&mut lease, ms(10), Refusal::OtherHistory);
     lease.leave();
     let (at, _) = refuse(&mut lease, at, Refusal::OtherHistory);
-    assert!(matches!(next_sent(&mut lease, at).1, Outgoing::Unregister { epoch: None, .. }));
+    std::assert_matches!(next_sent(&mut lease, at).1, Outgoing::Unregister { epoch: None, .. });
 }
 
 #[test]
@@ -287,7 +287,7 @@ fn who_was_never_registered_takes_nobody_away_when_it_leaves() {
     let (at, _) = refuse(&mut lease, Duration::ZERO, Refusal::Unknown);
     lease.leave();
     let (_, sent) = next_sent(&mut lease, at);
-    assert!(matches!(sent, Outgoing::Unregister { epoch: None, .. }), "{sent:?}");
+    std::assert_matches!(sent, Outgoing::Unregister { epoch: None, .. });
 }
 
 #[test]

@@ -47,7 +47,7 @@ async fn without_any_replica_a_call_fails_definitely_at_its_deadline() {
     (0..3).for_each(|n| fake.set_mode(n, Mode::Dead));
     let started = Instant::now();
     let error = client.register(&broker(), &registration(1), false).await.unwrap_err();
-    assert!(matches!(error, CallError::Failed(Cause::Unreachable(_))), "{error}");
+    std::assert_matches!(error, CallError::Failed(Cause::Unreachable(_)), "{error}");
     assert!(started.elapsed() <= Options::default().call_timeout);
     // The failure stays definite, however the timer rounds the last pause before the deadline.
     for micros in 0..300 {

@@ -116,7 +116,7 @@ async fn the_replica_that_holds_a_presence_is_not_asked_first_because_of_that() 
     fake.script(1, [held]);
     client.show_presence(&broker(), 1, Duration::MAX).await.expect("the second holds it");
     // The first replica's refusal is forgotten by then.
-    sleep(Duration::from_secs(600)).await;
+    sleep(Duration::from_mins(10)).await;
     client.route("t", ReadMode::Local).await.expect("answered");
     let asked: Vec<_> = fake.seen(&Method::GET, "/routes").iter().map(|of| of.replica).collect();
     assert_eq!(asked, [0]);

@@ -27,7 +27,7 @@ async fn other_writes_are_never_repeated_once_sent() {
         let (fake, client) = with_client(FakeCluster::new(3));
         fake.set_mode(0, mode);
         let error = client.put_kv("n", "k", "v", None).await.unwrap_err();
-        assert!(matches!(error, CallError::Unknown(Cause::NoAnswer(_))), "{mode:?}: {error}");
+        std::assert_matches!(error, CallError::Unknown(Cause::NoAnswer(_)), "{mode:?}: {error}");
         assert_eq!(fake.count(&Method::PUT, "/v1/kv"), 1, "{mode:?}");
         let by_hand = Registration { incarnation, seq, ..registration(1) };
         let client = fake.client(Options::default());

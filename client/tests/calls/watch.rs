@@ -13,7 +13,7 @@ use crate::failover::client_of;
 
 async fn until(watch: &RouteWatch, what: impl FnMut(&Arc<RouteTable>) -> bool) -> Arc<RouteTable> {
     let mut changes = watch.changes();
-    let reached = timeout(Duration::from_secs(600), changes.wait_for(what)).await;
+    let reached = timeout(Duration::from_mins(10), changes.wait_for(what)).await;
     reached.expect("in time").expect("the watch lives").clone()
 }
 
@@ -159,7 +159,7 @@ async fn never_goes_back_to_an_older_route() {
 
 #[tokio::test(start_paused = true)]
 async fn the_backstop_finds_what_waiting_misses() {
-    let options = WatchOptions { wait: Duration::from_secs(300), ..WatchOptions::default() };
+    let options = WatchOptions { wait: Duration::from_mins(5), ..WatchOptions::default() };
     let (fake, watch) = watching(1, options).await;
     // The tables are changed directly, so the waiting read is not woken.
     let changed_at = Instant::now();
@@ -230,10 +230,10 @@ async fn each_outage_denial_and_loss_of_the_quorum_is_warned_of_once() {
     let (log, _listening) = signpost_testkit::logs::listen();
     let (fake, _watch) = watching(1, WatchOptions::default()).await;
     fake.script(0, vec![Scripted::problem(401, ""); 12]);
-    sleep(Duration::from_secs(600)).await;
+    sleep(Duration::from_mins(10)).await;
     for mode in [Mode::Dead, Mode::Up, Mode::Dead] {
         fake.set_mode(0, mode);
-        sleep(Duration::from_secs(600)).await;
+        sleep(Duration::from_mins(10)).await;
     }
     fake.set_mode(0, Mode::Up);
     for (age_ms, is_restarted) in [(6_000, false), (0, false), (0, true)] {

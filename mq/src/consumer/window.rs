@@ -124,8 +124,7 @@ impl<T> Window<T> {
         entry.is_finished = true;
         self.unfinished.messages -= 1;
         self.unfinished.bytes -= entry.bytes;
-        while self.entries.front().is_some_and(|oldest| oldest.is_finished) {
-            self.entries.pop_front();
+        while self.entries.pop_front_if(|oldest| oldest.is_finished).is_some() {
             self.first += 1;
         }
     }

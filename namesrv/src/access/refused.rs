@@ -11,7 +11,7 @@ use super::caller::Identity;
 use crate::answers::{RefusedCall, milliseconds};
 
 /// How long a call is remembered after it was made last.
-const KEPT_FOR: Duration = Duration::from_secs(24 * 3600);
+const KEPT_FOR: Duration = Duration::from_hours(24);
 /// How many different calls are remembered. Further ones are left out, so that nobody can fill the memory with them.
 const CALLS_MAX: usize = 1_000;
 /// The shortest time between two searches for calls that may be forgotten.
@@ -122,7 +122,7 @@ mod tests {
     #[test]
     fn calls_are_counted_by_who_where_and_what_and_forgotten_after_a_day() {
         let (mut refused, begun) = (RefusedCalls::default(), Instant::now());
-        let hour = Duration::from_secs(3600);
+        let hour = Duration::from_hours(1);
         for hours in [0, 1, 3] {
             note(&mut refused, 1, "PUT", begun + hours * hour);
         }

@@ -43,10 +43,14 @@ fn every_flipped_byte_every_truncation_and_an_appended_byte_are_refused() {
             assert_eq!(matches!(error, BackupError::NoBackup), at < 16, "byte {at}: {error}");
         }
         let error = Backup::read(&good[..at]).expect_err("a truncation");
-        assert!(matches!(error, BackupError::Truncated | BackupError::NoBackup), "{at}: {error}");
+        std::assert_matches!(
+            error,
+            BackupError::Truncated | BackupError::NoBackup,
+            "{at}: {error}"
+        );
     }
     let longer = [&good[..], &[0]].concat();
-    assert!(matches!(Backup::read(&longer[..]), Err(BackupError::TooLong { .. })));
+    std::assert_matches!(Backup::read(&longer[..]), Err(BackupError::TooLong { .. }));
 }
 
 #[test]
@@ -68,9 +72,9 @@ fn whole_frames_cannot_be_left_out_or_exchanged() {
 fn a_later_version_of_the_cluster_is_refused_whatever_the_header_says() {
     let mut later = backup_after([RouteCommand::SetClusterVersion(SUPPORTED_VERSION)]);
     later.header.cluster_version += 1;
-    assert!(matches!(Backup::read(&bytes_of(&later)[..]), Err(BackupError::ClusterVersion(_))));
+    std::assert_matches!(Backup::read(&bytes_of(&later)[..]), Err(BackupError::ClusterVersion(_)));
     later.header.cluster_version = 1;
-    assert!(matches!(Backup::read(&bytes_of(&later)[..]), Err(BackupError::Content(_))));
+    std::assert_matches!(Backup::read(&bytes_of(&later)[..]), Err(BackupError::Content(_)));
 }
 
 #[test]

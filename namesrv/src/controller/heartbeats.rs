@@ -18,7 +18,7 @@ const OF_NAME_MAX: usize = 128;
 /// How long a broker counts as stopping after it has unregistered. A stock broker sends heartbeats for 5 s more.
 const STOPPING_FOR: Duration = Duration::from_secs(30);
 /// A broker that is not a member is forgotten when it has been silent for this long. No time-out is longer.
-const KEPT_FOR: Duration = Duration::from_secs(600);
+const KEPT_FOR: Duration = Duration::from_mins(10);
 /// Once a check has found that an address may be dialled, further heartbeats skip that check for this long.
 const CHECK_HOLDS_FOR: Duration = Duration::from_secs(30);
 

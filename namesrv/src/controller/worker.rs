@@ -30,7 +30,7 @@ const FIRST_PAUSE: Duration = Duration::from_millis(10);
 /// The pause between two sweeps of the heartbeats.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 /// The pause between two records of the logs of a healthy group. Each record is an entry of the Raft log.
-const RECORD_INTERVAL: Duration = Duration::from_secs(300);
+const RECORD_INTERVAL: Duration = Duration::from_mins(5);
 /// How long the changes of one group may take.
 const DEADLINE: Duration = Duration::from_secs(2);
 const GROUPS_AT_ONCE: usize = 128;

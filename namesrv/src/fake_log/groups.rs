@@ -26,7 +26,7 @@ impl FakeLog {
         }
         for id in [1, 2].into_iter().filter(|_| is_alive) {
             let beat = service.beat_of(&BrokerKey { id, ..master(name) }, address(id), None);
-            service.controller.hear(0, name, Beat { timeout: Duration::from_secs(600), ..beat });
+            service.controller.hear(0, name, Beat { timeout: Duration::from_mins(10), ..beat });
         }
     }
 }

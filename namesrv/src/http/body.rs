@@ -89,7 +89,7 @@ impl LimitedBody<'_> {
     /// Reads the body of a call that takes none. It may be an empty JSON object.
     pub(super) async fn nothing(self) -> HttpResult<()> {
         let (bytes, _) = self.read().await?;
-        let text = bytes.strip_prefix(BYTE_ORDER_MARK).unwrap_or(&bytes).trim_ascii();
+        let text = bytes.trim_prefix(BYTE_ORDER_MARK).trim_ascii();
         let is_empty = matches!(text, [b'{', inner @ .., b'}'] if inner.trim_ascii().is_empty());
         Ok(require(text.is_empty() || is_empty, "body", "left out: this call takes none")?)
     }
@@ -144,7 +144,7 @@ pub(super) fn timeout(bytes_max: usize) -> Duration {
 }
 
 fn parse<T: DeserializeOwned>(bytes: &[u8], describe: Describe) -> HttpResult<T> {
-    let bytes = bytes.strip_prefix(BYTE_ORDER_MARK).unwrap_or(bytes);
+    let bytes = bytes.trim_prefix(BYTE_ORDER_MARK);
     // A byte-order mark, or the zero byte that goes with the first character.
     let is_utf_16 =
         matches!(bytes, [0xFF, 0xFE, ..] | [0xFE, 0xFF, ..] | [b'{', 0, ..] | [0, b'{', ..]);

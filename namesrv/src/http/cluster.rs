@@ -1,7 +1,5 @@
 //! `/v1/cluster`, `/v1/alarms` and `/v1/backup`: status, membership, leadership, snapshots, upgrades, alarms and backups.
 
-use std::convert::Infallible;
-
 use axum::body::Body;
 use axum::http::header;
 use futures_util::{StreamExt as _, stream};
@@ -120,7 +118,7 @@ pub(super) async fn backup(request: ApiRequest) -> HttpResult {
     let backup = Backup::new(origin, view.tables.clone());
     let frames = stream::iter(backup.encode()).then(|frame| async move {
         tokio::task::yield_now().await;
-        Ok::<_, Infallible>(frame)
+        Ok::<_, !>(frame)
     });
     let kind = [(header::CONTENT_TYPE, headers::BACKUP), (header::CACHE_CONTROL, "no-store")];
     Ok(answer.added_to((kind, Body::from_stream(frames))))

@@ -3,7 +3,6 @@
 //! axum's own `serve` limits neither the number of connections nor the time that a head, an answer or the shutdown may
 //! take. So this file drives hyper's HTTP/1 connections itself.
 
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -127,7 +126,7 @@ async fn drive(
     let answering = Arc::clone(&served);
     let service = hyper::service::service_fn(move |request: hyper::Request<Incoming>| {
         let served = Arc::clone(&answering);
-        async move { Ok::<_, Infallible>(served.answer(request).await) }
+        async move { Ok::<_, !>(served.answer(request).await) }
     });
     let connection = http1::Builder::new()
         .max_buf_size(HEAD_BYTES_MAX)

@@ -299,7 +299,7 @@ impl Leases {
 /// The ttl of a registration, capped at 366 days so that its deadline cannot overflow. An earlier release may have
 /// written a longer ttl to the log.
 pub(super) fn ttl_of(ttl_ms: u64) -> Duration {
-    Duration::from_millis(ttl_ms).min(Duration::from_secs(366 * 86_400))
+    Duration::from_millis(ttl_ms).min(Duration::from_hours(366 * 24))
 }
 
 #[cfg(test)]

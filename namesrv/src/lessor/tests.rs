@@ -60,7 +60,7 @@ impl Scene {
 
 /// Waits until `holds` returns true, and fails if that takes longer than `limit`.
 async fn within(limit: Duration, holds: impl Fn() -> bool) {
-    until_within(limit, "it holds", async || holds().then_some(()).ok_or("not yet")).await;
+    until_within(limit, "it holds", async || holds().ok_or("not yet")).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -145,7 +145,7 @@ async fn a_deposed_leader_neither_acknowledges_nor_expires() {
     let round = confirm().await;
     let heartbeat = Heartbeat { key: master("a"), incarnation: Some(1), epoch };
     let renewed = scene.service.lessor.renew(&round, &heartbeat).err();
-    assert!(matches!(renewed, Some(ServiceError::Unavailable(Unavailable::NotLeader { .. }))));
+    std::assert_matches!(renewed, Some(ServiceError::Unavailable(Unavailable::NotLeader { .. })));
     sleep(3 * TTL).await;
     assert_eq!(scene.log.expiries(), 0);
     scene.log.begin_term(3, 1);
@@ -204,7 +204,7 @@ async fn missed_scans_are_not_made_up_for() {
     let scene = Scene::new();
     sleep(Duration::from_secs(6)).await;
     let before = scene.service.lessor.counters.scans.load(Relaxed);
-    advance(Duration::from_secs(3600)).await;
+    advance(Duration::from_hours(1)).await;
     sleep(Duration::from_secs(1)).await;
     assert!(scene.service.lessor.counters.scans.load(Relaxed) <= before + 2);
 }

@@ -117,7 +117,7 @@ async fn rubbish_between_replicas_is_refused() {
     assert!(pair.send(vec![9]).await.unwrap_err().to_string().contains("format 9"));
     for bytes in [vec![], vec![1, 2, 3], vec![1; 4096], [call, vec![0]].concat()] {
         let reply = pair.send(bytes).await;
-        assert!(matches!(reply, Err(ServiceError::Unavailable(Unavailable::Refused(_)))));
+        std::assert_matches!(reply, Err(ServiceError::Unavailable(Unavailable::Refused(_))));
     }
 }
 

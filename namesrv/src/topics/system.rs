@@ -40,7 +40,7 @@ pub(crate) fn is_of_brokers(tables: &RouteTables, topic: &str) -> bool {
 /// Refuses a system topic.
 pub(crate) fn refuse(tables: &RouteTables, topic: &str) -> Result<(), ServiceError> {
     let is_listed = SYSTEM.contains(&topic) || FORBIDDEN_TOPICS.contains(&topic);
-    let of_cluster = topic.strip_suffix(REPLY_SUFFIX).unwrap_or(topic);
+    let of_cluster = topic.trim_suffix(REPLY_SUFFIX);
     let why = if is_listed || topic.starts_with(SYSTEM_PREFIX) {
         "a system topic, which brokers need"
     } else if tables.clusters().any(|(cluster, _)| [topic, of_cluster].contains(&&**cluster)) {

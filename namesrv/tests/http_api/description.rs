@@ -102,7 +102,7 @@ impl Operation {
     fn variables(self, path: &str) -> Option<Vec<(&str, &str)>> {
         let segments = self.path.split('/').zip(path.split('/'));
         let variables = segments.filter(|(ours, theirs)| ours != theirs).map(|(ours, theirs)| {
-            let name = ours.strip_prefix('{')?.strip_suffix('}')?;
+            let name = ours.strip_circumfix('{', '}')?;
             (!theirs.is_empty()).then_some((name, theirs))
         });
         let is_as_long = self.path.split('/').count() == path.split('/').count();

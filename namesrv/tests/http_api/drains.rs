@@ -11,7 +11,7 @@ use crate::fixture::{Reply, TestApi};
 /// `broker-a` and `broker-b` share `T`; their leases outlast each test.
 async fn pair() -> TestApi {
     let api = TestApi::start_with(|config| {
-        config.timings.lease_ttl = Duration::from_secs(36_000);
+        config.timings.lease_ttl = Duration::from_hours(10);
         config.order_message_enable = true;
     });
     api.log.set_status(|status| status.members.truncate(1));
@@ -109,7 +109,7 @@ async fn a_late_count_does_not_end_a_drain_that_was_prolonged() {
     let end = api.log.proposed().pop().expect("its end");
     let RouteCommand::By { command, .. } = &end else { panic!("{end:?}") };
     let RouteCommand::ChangeDrain { change, .. } = &**command else { panic!("{end:?}") };
-    assert!(matches!(change, DrainChange::Count { left_ms: 0, .. }), "{end:?}");
+    std::assert_matches!(change, DrainChange::Count { left_ms: 0, .. }, "{end:?}");
     drain(&api, "broker-a", 60_000).await;
     api.log.apply(end);
     assert_eq!(perms(&api).await, [4, 6]);

@@ -220,7 +220,7 @@ impl Reply {
             assert!(self.number(name).is_some(), "{name} is missing: {self:?}");
         }
         let consistency = self.header(headers::CONSISTENCY);
-        assert!(matches!(consistency, Some("linearizable" | "local")), "{self:?}");
+        std::assert_matches!(consistency, Some("linearizable" | "local"), "{self:?}");
         if self.status >= 400 && !self.call.contains("/readyz") {
             let json = self.header(header::CONTENT_TYPE.as_str());
             assert_eq!(json, Some(headers::PROBLEM_JSON), "{self:?}");

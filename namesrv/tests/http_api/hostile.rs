@@ -314,7 +314,7 @@ async fn deep_and_long_input() {
         format!("/v1/routes?topics={}", vec!["t"; 101].join(",")),
     ] {
         let reply = api.get(&uri).await;
-        assert!(matches!(reply.status, 400 | 404), "{reply:?}");
+        std::assert_matches!(reply.status, 400 | 404, "{reply:?}");
         assert!(reply.text.len() < 2_000, "{} bytes", reply.text.len());
     }
     let value = format!(r#"{{"value":"{}"}}"#, "v".repeat(64 * 1024 + 1));

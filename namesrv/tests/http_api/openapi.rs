@@ -13,7 +13,6 @@ mod fields;
 mod limits;
 
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 
 use axum::body::{Body, Bytes};
 use axum::http::Method;
@@ -192,7 +191,7 @@ async fn statuses_of(example: &Example) -> BTreeSet<u16> {
     let (api, mut replies) = (scene().await, Vec::new());
     let (bare, ask) = (example.clone().only_required(), || example.ask(&api).token());
     let other_cluster = uuid::Uuid::from_u128(0xBAD).to_string();
-    let never_ends = Body::from_stream(stream::pending::<Result<Bytes, Infallible>>());
+    let never_ends = Body::from_stream(stream::pending::<Result<Bytes, !>>());
     for wrong in [
         ask().header(headers::DEADLINE_MS, "soon"),
         ask().header(headers::CLUSTER, &other_cluster),

@@ -10,7 +10,7 @@ use tokio::time::{Instant, timeout};
 use crate::kv::put;
 use crate::replica::{DEADLINE, Replica, consistency, look_up, remark, request};
 
-const NEVER: Duration = Duration::from_secs(3600);
+const NEVER: Duration = Duration::from_hours(1);
 
 fn lose_the_leader(replica: &Replica) {
     replica.log.set_status(|status| (status.leader, status.role) = (None, Role::Follower));

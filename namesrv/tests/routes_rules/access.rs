@@ -67,7 +67,7 @@ fn a_broker_is_registered_only_by_whoever_may_speak_for_it() {
     let register = |name: &str| RouteCommand::Register(broker(name, 0, &["T"]));
     let foreign =
         |of: &str, name: &str| Denial::Broker { cluster: Some(of.into()), name: name.into() };
-    assert!(matches!(log.apply(by(of_a(), register("a"))), RouteOutcome::Registered { .. }));
+    std::assert_matches!(log.apply(by(of_a(), register("a"))), RouteOutcome::Registered { .. });
     assert_eq!(denied(&mut log, of_a(), register("b")), foreign("C", "b"));
     assert_eq!(denied(&mut log, of_a(), unregistration(key("b", 0))), foreign("C", "b"));
     let anonymous = Denial::Role { has: AccessRole::Anonymous, needs: AccessRole::Broker };

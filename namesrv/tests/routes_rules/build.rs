@@ -37,20 +37,20 @@ impl Log {
     /// Registers, which must begin a new epoch.
     pub(crate) fn begin(&mut self, register: &Register) {
         let got = self.register(register);
-        assert!(matches!(got, Registered { new_epoch: true, changed: true, .. }), "{got:?}");
+        std::assert_matches!(got, Registered { new_epoch: true, changed: true, .. });
     }
 
     /// Registers, which must be a change of the live epoch.
     pub(crate) fn change(&mut self, register: &Register) {
         let got = self.register(register);
-        assert!(matches!(got, Registered { new_epoch: false, changed: true, .. }), "{got:?}");
+        std::assert_matches!(got, Registered { new_epoch: false, changed: true, .. });
     }
 
     /// Registers, which must change nothing at all.
     pub(crate) fn repeat(&mut self, register: &Register) {
         let digest = self.tables.digest();
         let got = self.register(register);
-        assert!(matches!(got, Registered { new_epoch: false, changed: false, .. }), "{got:?}");
+        std::assert_matches!(got, Registered { new_epoch: false, changed: false, .. });
         assert_eq!(self.tables.digest(), digest, "a retry changed the tables");
     }
 

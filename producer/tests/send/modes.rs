@@ -23,7 +23,7 @@ async fn an_async_send_goes_on_whether_or_not_it_is_awaited() {
     drop(stage.producer.send_async(&message("dropped")).await.unwrap());
     until_true("both are stored", || stage.brokers[0].stored().len() == 2).await;
     let error = stage.producer.send_async(&Message::new("bad topic", "x")).await.unwrap_err();
-    assert!(matches!(error.cause(), Cause::Invalid(_)), "told before it begins: {error}");
+    std::assert_matches!(error.cause(), Cause::Invalid(_), "told before it begins: {error}");
 }
 
 #[tokio::test]
@@ -146,7 +146,7 @@ async fn an_ordered_send_is_not_retried_on_another_queue() {
     let of_other_topic = MessageQueue { topic: "u".into(), ..queue.clone() };
     for absent in [of_other_topic, MessageQueue { queue_id: 4, ..queue }] {
         let error = stage.producer.send_to(&message("x"), &absent).await.unwrap_err();
-        assert!(matches!(error.cause(), Cause::NotSelected { .. }), "{error}");
+        std::assert_matches!(error.cause(), Cause::NotSelected { .. }, "{error}");
         assert!(error.is_definite(), "{error}");
     }
     let last = |_: &Message, queues: &TopicQueues| queues.len().checked_sub(1);

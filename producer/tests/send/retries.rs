@@ -32,7 +32,7 @@ async fn the_code_of_a_refusal_decides_whether_two_other_brokers_are_tried() {
         let stage = stage_with(&[Mode::Answers(code); 4], config).await;
         let error = stage.send("x").await.unwrap_err();
         assert!(error.is_definite(), "{error}");
-        assert!(matches!(error.cause(), Cause::Broker { code: answered, .. } if *answered == code));
+        std::assert_matches!(error.cause(), Cause::Broker { code: answered, .. } if *answered == code);
         let tried: BTreeSet<_> = error.attempts().iter().map(|a| &a.queue.broker_name).collect();
         assert_eq!((error.attempts().len(), tried.len()), (attempts, attempts), "{error:?}");
     }

@@ -66,7 +66,7 @@ async fn a_topic_with_an_order_configuration_is_not_created_elsewhere_while_its_
     stage.names.put_route("t", &[]);
     until_true("its route has gone", || !has_queues_at(&stage, "t", "b0")).await;
     let error = stage.send("second").await.unwrap_err();
-    assert!(matches!(error.cause(), Cause::NoRoute { .. }), "{error}");
+    std::assert_matches!(error.cause(), Cause::NoRoute { .. }, "{error}");
 }
 
 /// One watch holds 48 KiB of names, so about 380 of these.

@@ -83,7 +83,7 @@ async fn an_outcome_that_is_not_known_says_so_even_when_a_later_attempt_surely_f
     for mode in [Mode::Answers(1), Mode::Answers(4711), Mode::Bare] {
         let stage = stage_with(&[mode], config()).await;
         let error = stage.send("x").await.unwrap_err();
-        assert!(matches!(error, SendError::Unknown { .. }), "{mode:?}: {error}");
+        std::assert_matches!(error, SendError::Unknown { .. }, "{mode:?}: {error}");
         if mode == Mode::Bare {
             assert_eq!(stage.brokers[0].stored().len(), 1, "it was stored: not sent again");
         }

@@ -83,7 +83,7 @@ mod tests {
         assert!(route.order_topic_conf.is_none() && route.topic_queue_mapping_by_broker.is_empty());
         assert_eq!(TopicRouteData::from_json(b"{}"), Ok(TopicRouteData::default()));
         let wrong = br#"{"brokerDatas":[{"brokerAddrs":{"master":"h:1"}}]}"#;
-        assert!(matches!(TopicRouteData::from_json(wrong), Err(BodyError::Json(_))));
+        std::assert_matches!(TopicRouteData::from_json(wrong), Err(BodyError::Json(_)));
     }
 
     #[test]

@@ -100,7 +100,7 @@ mod tests {
         assert_eq!(read(r#"{"counter":"3","timestamp":null,"other":[{}]}"#), Ok(version));
         assert_eq!(read("{}"), Ok(DataVersion::default()));
         for wrong in ["", "[]", "3", r#"{"counter":"x"}"#, r#"{"counter":1e30}"#] {
-            assert!(matches!(read(wrong), Err(BodyError::Json(_))), "{wrong}");
+            std::assert_matches!(read(wrong), Err(BodyError::Json(_)), "{wrong}");
         }
     }
 

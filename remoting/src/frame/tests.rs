@@ -60,25 +60,25 @@ fn lengths_are_judged_before_anything_is_waited_for() {
         assert_eq!(inbox.capacity(), capacity, "memory was taken for {bytes:?}");
         error
     };
-    assert!(matches!(refused(&[0xFF; 4]), FrameError::TooLarge { limit: 1000, .. }));
-    assert!(matches!(refused(&997_u32.to_be_bytes()), FrameError::TooLarge { bytes: 1001, .. }));
+    std::assert_matches!(refused(&[0xFF; 4]), FrameError::TooLarge { limit: 1000, .. });
+    std::assert_matches!(refused(&997_u32.to_be_bytes()), FrameError::TooLarge { bytes: 1001, .. });
     for (start, protocol) in [
         (&[0x16, 0x03, 0x01, 0x02], OtherProtocol::Tls),
         (b"GET ", OtherProtocol::Http),
         (b"PRI ", OtherProtocol::Http),
     ] {
-        assert!(matches!(refused(start), FrameError::OtherProtocol(of) if of == protocol));
+        std::assert_matches!(refused(start), FrameError::OtherProtocol(of) if of == protocol);
     }
-    assert!(matches!(refused(&[0, 0, 0, 3]), FrameError::LengthTooSmall(3)));
-    assert!(matches!(refused(&[0, 0, 0, 20, 2, 0, 0, 1]), FrameError::HeaderType(2)));
-    assert!(matches!(
+    std::assert_matches!(refused(&[0, 0, 0, 3]), FrameError::LengthTooSmall(3));
+    std::assert_matches!(refused(&[0, 0, 0, 20, 2, 0, 0, 1]), FrameError::HeaderType(2));
+    std::assert_matches!(
         refused(&[0, 0, 0, 20, 0, 0, 0, 17]),
         FrameError::HeaderBeyondFrame { header: 17, rest: 16 }
-    ));
-    assert!(matches!(
+    );
+    std::assert_matches!(
         refused(&[0, 0, 3, 0, 0, 0, 0, 101]),
         FrameError::HeaderTooLarge { bytes: 101, limit: 100 }
-    ));
+    );
     // The decoder waits for the rest of a frame that is within the limits.
     let mut inbox = BytesMut::from(&[0, 0, 3, 0, 0, 0, 0, 100][..]);
     assert!(FrameCodec::new(limits).decode(&mut inbox).unwrap().is_none());
@@ -96,7 +96,7 @@ fn the_largest_frame_goes_and_one_byte_more_does_not() {
     assert_eq!(bytes.len(), 4096);
     assert_eq!(codec.decode(&mut bytes).unwrap().unwrap().body.len(), room);
     let error = codec.encode(command(room + 1), &mut bytes).unwrap_err();
-    assert!(matches!(error, FrameError::TooLarge { bytes: 4097, limit: 4096 }), "{error}");
+    std::assert_matches!(error, FrameError::TooLarge { bytes: 4097, limit: 4096 }, "{error}");
     assert!(bytes.is_empty());
 }
 

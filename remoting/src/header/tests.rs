@@ -128,7 +128,7 @@ fn a_command_too_large_for_the_binary_layout_is_refused() {
     let pop = RemotingCommand { header: HeaderKind::Binary, ..RemotingCommand::request(200_050) };
     let mut bytes = BytesMut::from(&b"before"[..]);
     let error = FrameCodec::default().encode_into(&pop, &mut bytes).unwrap_err();
-    assert!(matches!(error, FrameError::NotBinary(_)), "{error}");
+    std::assert_matches!(error, FrameError::NotBinary(_), "{error}");
     assert_eq!(bytes, b"before"[..]);
 }
 

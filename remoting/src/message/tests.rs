@@ -96,11 +96,11 @@ fn fields_too_long_for_the_layout_are_refused() {
         StoredMessage { properties: "p".repeat(32_768), ..good.clone() },
     ] {
         let mut dst = BytesMut::new();
-        assert!(matches!(message.encode_into(&mut dst), Err(MessageError::TooLong { .. })));
+        std::assert_matches!(message.encode_into(&mut dst), Err(MessageError::TooLong { .. }));
         assert!(dst.is_empty());
     }
     let entry = BatchMessage { flag: 0, body: good.body, properties: "p".repeat(32_768) };
-    assert!(matches!(batch::encode(&[entry]), Err(MessageError::TooLong { .. })));
+    std::assert_matches!(batch::encode(&[entry]), Err(MessageError::TooLong { .. }));
 }
 
 #[test]
@@ -112,7 +112,7 @@ fn the_documented_batch_is_read_and_written_byte_for_byte() {
     let read: Vec<_> = messages.iter().map(|one| (&*one.body, &*one.properties)).collect();
     assert_eq!(read, [(&b"b1"[..], "TAGS\u{1}A\u{2}"), (b"b22", "")]);
     assert_eq!(batch::encode(&messages).unwrap(), bytes);
-    assert!(matches!(batch::decode(bytes, 1), Err(MessageError::TooLong { .. })));
+    std::assert_matches!(batch::decode(bytes, 1), Err(MessageError::TooLong { .. }));
 }
 
 #[test]

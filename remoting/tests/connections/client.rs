@@ -69,17 +69,17 @@ async fn a_connection_that_cannot_be_made_in_time_is_definite() {
     let client = Client::new(ClientOptions { dial, ..ClientOptions::default() });
     let began = Instant::now();
     let error = client.invoke(BROKER, request(10, 0), SECOND).await.unwrap_err();
-    assert!(matches!(error, InvokeError::NotSent(Cause::TimedOut)), "{error}");
+    std::assert_matches!(error, InvokeError::NotSent(Cause::TimedOut), "{error}");
     assert_eq!(began.elapsed(), SECOND);
     let error = client.invoke(BROKER, request(10, 0), 10 * SECOND).await.unwrap_err();
-    assert!(matches!(error, InvokeError::NotSent(Cause::Connect(_))), "{error}");
+    std::assert_matches!(error, InvokeError::NotSent(Cause::Connect(_)), "{error}");
     assert_eq!(began.elapsed(), 3 * SECOND, "the attempt is shared, and has its own time limit");
     let is_forgotten = matches!(error.cause(), Cause::Connect(why) if Arc::strong_count(why) == 1);
     assert!(is_forgotten, "the client keeps the failed attempt");
     // An attempt that fails after its caller has given up is not the answer to the next call.
     for _ in 0..2 {
         let error = client.invoke(BROKER, request(10, 0), SECOND).await.unwrap_err();
-        assert!(matches!(error, InvokeError::NotSent(Cause::TimedOut)), "{error}");
+        std::assert_matches!(error, InvokeError::NotSent(Cause::TimedOut), "{error}");
         sleep(10 * SECOND).await;
     }
 }
@@ -101,8 +101,8 @@ async fn what_stood_behind_others_when_the_connection_broke_is_definite() {
         drop(stream);
     };
     let (first, second, ()) = tokio::join!(first, second, peer);
-    assert!(matches!(first, Err(InvokeError::Unknown(Cause::Closed))), "{first:?}");
-    assert!(matches!(second, Err(InvokeError::NotSent(Cause::Closed))), "{second:?}");
+    std::assert_matches!(first, Err(InvokeError::Unknown(Cause::Closed)));
+    std::assert_matches!(second, Err(InvokeError::NotSent(Cause::Closed)));
 }
 
 #[tokio::test(start_paused = true)]
@@ -111,7 +111,7 @@ async fn after_a_silent_timeout_the_next_call_takes_a_new_connection() {
     let client = net.client();
     let calls = async {
         let error = client.invoke(BROKER, request(10, 0), SECOND).await.unwrap_err();
-        assert!(matches!(error, InvokeError::Unknown(Cause::TimedOut)), "{error}");
+        std::assert_matches!(error, InvokeError::Unknown(Cause::TimedOut), "{error}");
         client.invoke(BROKER, request(10, 0), SECOND).await.unwrap()
     };
     let peers = async {
@@ -134,7 +134,7 @@ async fn after_a_timeout_on_a_living_connection_the_next_call_keeps_it() {
         client.invoke(BROKER, request(1, 0), SECOND).await.unwrap();
     };
     let (held, ()) = tokio::join!(held, quick);
-    assert!(matches!(held, Err(InvokeError::Unknown(Cause::TimedOut))));
+    std::assert_matches!(held, Err(InvokeError::Unknown(Cause::TimedOut)));
     // The late answer to the first call, at 5 s, must not be taken for this one's.
     let answer =
         client.invoke(BROKER, request(4500, 0).with_body("mine"), 10 * SECOND).await.unwrap();
@@ -150,7 +150,7 @@ async fn a_request_that_is_no_frame_is_definite_and_harms_nobody() {
     let client = server.at.client();
     let too_large = RemotingCommand::request(10).with_body(vec![0; 17 * 1024 * 1024]);
     let error = client.invoke(BROKER, too_large, SECOND).await.unwrap_err();
-    assert!(matches!(error, InvokeError::NotSent(Cause::Frame(_))), "{error}");
+    std::assert_matches!(error, InvokeError::NotSent(Cause::Frame(_)), "{error}");
     client.invoke(BROKER, request(1, 0), SECOND).await.unwrap();
 }
 
@@ -202,10 +202,10 @@ async fn no_more_calls_wait_than_the_bound() {
     let call = |ms| client.invoke(BROKER, request(1000, 0), Duration::from_millis(ms));
     let outcomes = join_all([1500; 3].map(call)).await;
     assert!(outcomes[0].is_ok() && outcomes[1].is_ok());
-    assert!(matches!(outcomes[2], Err(InvokeError::Unknown(Cause::TimedOut))), "{outcomes:?}");
+    std::assert_matches!(outcomes[2], Err(InvokeError::Unknown(Cause::TimedOut)), "{outcomes:?}");
     assert!(began.elapsed() < 2 * SECOND);
     let outcomes = join_all([1500, 1500, 900].map(call)).await;
-    assert!(matches!(outcomes[2], Err(InvokeError::NotSent(Cause::TimedOut))), "{outcomes:?}");
+    std::assert_matches!(outcomes[2], Err(InvokeError::NotSent(Cause::TimedOut)), "{outcomes:?}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -215,7 +215,7 @@ async fn a_closed_client_closes_its_connections_and_refuses_calls() {
     client.invoke(BROKER, request(1, 0), SECOND).await.unwrap();
     client.close();
     let error = client.invoke(BROKER, request(1, 0), SECOND).await.unwrap_err();
-    assert!(matches!(error, InvokeError::NotSent(Cause::Closed)), "{error}");
+    std::assert_matches!(error, InvokeError::NotSent(Cause::Closed), "{error}");
     tokio::time::timeout(SECOND, server.next_end()).await.unwrap();
     // Closing the client also fails a call that is still connecting.
     let fast = server.at.client_options().dial;
@@ -223,7 +223,7 @@ async fn a_closed_client_closes_its_connections_and_refuses_calls() {
     let client = Client::new(ClientOptions { dial, ..ClientOptions::default() });
     let call = client.invoke(BROKER, request(1, 0), 9 * SECOND);
     let (called, ()) = join(call, async { client.close() }).await;
-    assert!(matches!(called, Err(InvokeError::NotSent(Cause::Closed))), "{called:?}");
+    std::assert_matches!(called, Err(InvokeError::NotSent(Cause::Closed)));
 }
 
 /// The link carries 100 requests a second, and 125 are offered.

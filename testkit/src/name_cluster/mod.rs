@@ -202,7 +202,7 @@ impl State {
 impl Dial for FakeCluster {
     fn dial<'a>(&'a self, authority: &'a str) -> Dialing<'a> {
         Box::pin(async move {
-            let number = authority.strip_prefix('r').and_then(|rest| rest.strip_suffix(":1"));
+            let number = authority.strip_circumfix('r', ":1");
             let replica: usize = number.and_then(|n| n.parse().ok()).expect("a fake's name");
             if self.state().replicas.get(replica).is_some_and(|of| of.mode == Mode::SlowToConnect) {
                 tokio::time::sleep(Duration::from_secs(2)).await;

@@ -137,7 +137,7 @@ async fn a_certificate_that_has_ended_proves_nothing_and_is_named() {
     let keys = TlsKeys::load(TlsFiles::in_dir(&certificates.dir(OPS))).expect("readable");
     let running = cluster.client_showing(keys.clone());
     register(&running, "broker", &[], (1, 3)).await.expect_err("it has ended");
-    replace(&certificates, OPS, "ops.client.signpost", Duration::from_secs(3600));
+    replace(&certificates, OPS, "ops.client.signpost", Duration::from_hours(1));
     keys.reload().expect("readable");
     register(&running, "broker", &[], (1, 3)).await.expect("a refused client connects anew");
 

@@ -18,7 +18,7 @@ use crate::support::security::Certificates;
 async fn a_backup_under_load_gives_a_fresh_cluster_equal_tables() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let file = dir.path().join("backup");
-    let settings = busy(Settings::ttl(Duration::from_secs(600)));
+    let settings = busy(Settings::ttl(Duration::from_mins(10)));
     let cluster = Cluster::start(settings.clone()).await;
     let client = cluster.client().with_timeout(Duration::from_secs(30));
     let topics: Vec<String> = (0..2000).map(|number| format!("topic-{number}")).collect();

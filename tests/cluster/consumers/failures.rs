@@ -178,7 +178,7 @@ async fn new_master(cluster: &mut Cluster, data: &str, bodies: &[&'static str]) 
     };
     until("the producer knows the master", || async {
         producer.queues(TOPIC).await.map_err(|cause| cause.to_string())?;
-        is_routed(&producer.routes().borrow()).then_some(()).ok_or("another one".to_owned())
+        is_routed(&producer.routes().borrow()).ok_or("another one".to_owned())
     })
     .await;
     for body in bodies {

@@ -58,7 +58,7 @@ async fn script(controller: SocketAddr, mqadmin: &mut Mqadmin) -> Vec<String> {
     ask(&one, plain(&one, request::CONTROLLER_GET_NEXT_BROKER_ID)).await;
     ask(&one, plain(&one, request::CONTROLLER_REGISTER_BROKER)).await;
     for broker in [&mut one, &mut two] {
-        broker.beat(0, Duration::from_secs(300));
+        broker.beat(0, Duration::from_mins(5));
     }
     let names = format!(r#"["{NAME}","x"]"#);
     let report = || command(request::CONTROLLER_GET_SYNC_STATE_DATA, &[]).with_body(names.clone());

@@ -300,7 +300,7 @@ async fn pulling(mq: &Client) {
     let beyond = consumer.seek(&queue, 4).await.expect_err("beyond the end").to_string();
     assert!(beyond.contains("expected 0 to 3"), "{beyond}");
     let unknown = signpost_mq::MessageQueue { queue_id: 1, ..queue.clone() };
-    assert!(matches!(consumer.assign([unknown]).await, Err(Error::NoRoute(_))));
+    std::assert_matches!(consumer.assign([unknown]).await, Err(Error::NoRoute(_)));
     consumer.assign([]).await.expect("assigned");
     assert_eq!((consumer.queues(), stored(mq, "puller", "pulled").await), (vec![], Some(1)));
 }

@@ -271,7 +271,7 @@ async fn a_full_disk_stops_a_slave_only_until_there_is_room() {
     slave.stand_by().await.unwrap();
     slave.truncate(0, &log.state.epochs).await.unwrap();
     disk.state().room_bytes = Some(2000);
-    assert!(matches!(log.copy_to(&slave, &mut reported).await, Err(StoreError::Full(_))));
+    std::assert_matches!(log.copy_to(&slave, &mut reported).await, Err(StoreError::Full(_)));
     assert!(reported > 0 && slave.reader().written() == reported);
     disk.state().room_bytes = None;
     log.copy_to(&slave, &mut reported).await.unwrap();

@@ -169,7 +169,7 @@ async fn a_disk_without_room_for_queues_refuses_and_goes_on_when_there_is_some()
     let mut refused = 0;
     for number in 3..60 {
         if let Err(error) = append(&store, number).await {
-            assert!(matches!(error, StoreError::Full(_)), "{error}");
+            std::assert_matches!(error, StoreError::Full(_), "{error}");
             refused += 1;
         }
     }

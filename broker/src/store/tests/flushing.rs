@@ -11,7 +11,7 @@ const fn options(interval: Duration) -> StoreOptions {
 }
 
 /// Syncs only for checkpoints.
-const NEVER: StoreOptions = options(Duration::from_secs(3600));
+const NEVER: StoreOptions = options(Duration::from_hours(1));
 
 #[tokio::test]
 async fn appends_do_not_wait_for_a_sync_which_comes_soon() {
@@ -80,7 +80,7 @@ async fn a_failed_sync_ends_the_store() {
     let failed = failure.wait_for(Option::is_some);
     tokio::time::timeout(Duration::from_secs(10), failed).await.unwrap().unwrap();
     let error = append(&store, 1).await.unwrap_err();
-    assert!(matches!(error, StoreError::Failed(_)), "{error}");
+    std::assert_matches!(error, StoreError::Failed(_), "{error}");
 }
 
 #[tokio::test]
@@ -89,7 +89,7 @@ async fn a_failed_sync_of_a_queue_ends_the_store_although_the_disk_is_only_full(
     disk.state().sync_fails = true;
     store.checkpoint().unwrap_err();
     disk.state().sync_fails = false;
-    assert!(matches!(store.checkpoint(), Err(StoreError::Failed(_))));
+    std::assert_matches!(store.checkpoint(), Err(StoreError::Failed(_)));
 }
 
 #[test]

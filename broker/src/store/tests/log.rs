@@ -202,10 +202,10 @@ async fn what_cannot_fit_or_wait_is_refused_at_once() {
     let of_size = |number, bytes| {
         store.append(vec![StoredMessage { body: vec![0; bytes].into(), ..message(number) }])
     };
-    assert!(matches!(of_size(0, 4096).map(drop), Err(StoreError::TooLarge { .. })));
+    std::assert_matches!(of_size(0, 4096).map(drop), Err(StoreError::TooLarge { .. }));
     let long = StoredMessage { topic: "t".repeat(200), ..message(0) };
     let error = store.append(vec![message(1), long]).unwrap().await.unwrap_err();
-    assert!(matches!(error, StoreError::Illegal(_)), "{error}");
+    std::assert_matches!(error, StoreError::Illegal(_), "{error}");
     let placed = of_size(3, 1000).expect("nothing else is pending").await.unwrap();
     assert_eq!((placed[0].queue_offset, placed[0].physical_offset), (0, 0), "nothing is left");
 
@@ -213,7 +213,11 @@ async fn what_cannot_fit_or_wait_is_refused_at_once() {
     let first = half().unwrap();
     append(&store, 3).await.unwrap();
     let error = half().map(drop);
-    assert!(matches!(error, Err(StoreError::Busy { .. })), "stored, but its answer was not taken");
+    std::assert_matches!(
+        error,
+        Err(StoreError::Busy { .. }),
+        "stored, but its answer was not taken"
+    );
     first.await.unwrap();
     half().unwrap().await.unwrap();
 }

@@ -31,12 +31,12 @@ pub(crate) const OPTIONS: StoreOptions = StoreOptions {
     log_id: 0xA5A5_0001_FEED_BEEF,
     flush: Flush::Sync,
     // Checkpoints are written only when a test asks for one.
-    checkpoint_every: Duration::from_secs(3600),
+    checkpoint_every: Duration::from_hours(1),
     write_out_at: 1000,
     unwritten_max: 2000,
     queue_file_entries: 50,
     index_entries: 64,
-    retention: Retention { age: Duration::from_secs(3600), clean_above: 0.85, refuse_above: 0.9 },
+    retention: Retention { age: Duration::from_hours(1), clean_above: 0.85, refuse_above: 0.9 },
     wall_ms: crate::clock::wall_ms,
 };
 
@@ -124,7 +124,7 @@ fn overwrite(disk: &SimDisk, start: u64, position: u64, bytes: &[u8]) {
 /// Asserts that a start refuses the log, and returns what it says.
 fn refused_as_damaged(disk: &SimDisk, options: StoreOptions) -> String {
     let error = try_open(disk, options).map(drop).unwrap_err();
-    assert!(matches!(error, StoreError::Damaged { .. }), "{error}");
+    std::assert_matches!(error, StoreError::Damaged { .. }, "{error}");
     error.to_string()
 }
 

@@ -1,7 +1,6 @@
 //! The stream of changes (server-sent events). An event holds only the log index: the page then loads itself again,
 //! so that there is one way to render it and one check of its role.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -26,7 +25,7 @@ pub(super) fn stream(request: PageRequest) -> PageResult<Response> {
     let permit = request.console.streams.acquire()?;
     let events = unfold((request, permit, None), |(request, permit, last)| async move {
         let now = next_event(&request, last).await?;
-        Some((Ok::<_, Infallible>(format!("data: {}\n\n", now.0)), (request, permit, Some(now))))
+        Some((Ok::<_, !>(format!("data: {}\n\n", now.0)), (request, permit, Some(now))))
     });
     // Without the second header, nginx holds the events back until its buffer is full.
     let headers = [("content-type", "text/event-stream"), ("x-accel-buffering", "no")];

@@ -18,7 +18,7 @@ use crate::http::ApiState;
 use crate::http::request::holder_of_token;
 use crate::http::token::random_text;
 
-pub(super) const LOGIN_LASTS: Duration = Duration::from_secs(8 * 3_600);
+pub(super) const LOGIN_LASTS: Duration = Duration::from_hours(8);
 /// How many logins one token has at most. A further one ends the oldest of them, and never that of somebody else.
 pub(super) const LOGINS_OF_TOKEN_MAX: usize = 32;
 

@@ -114,16 +114,16 @@ fn five_of_sixty_do_not_hold_it_however_young_they_all_are() {
 fn it_lets_go_after_its_longest_time_once_and_holds_again_only_after_recovery() {
     let mut scene = BrakeScene::of(20);
     scene.now += TTL;
-    assert!(matches!(scene.judge(), BrakeVerdict::Engaged(_)));
+    std::assert_matches!(scene.judge(), BrakeVerdict::Engaged(_));
     scene.now += Duration::from_secs(599);
-    assert!(matches!(scene.judge(), BrakeVerdict::Holds(_)));
+    std::assert_matches!(scene.judge(), BrakeVerdict::Holds(_));
     scene.now += Duration::from_secs(1);
-    assert!(matches!(scene.judge(), BrakeVerdict::TimedOut(_)));
+    std::assert_matches!(scene.judge(), BrakeVerdict::TimedOut(_));
     assert_eq!(scene.judge(), BrakeVerdict::Allowed);
     scene.hear(0..20);
     assert_eq!(scene.judge(), BrakeVerdict::Recovered { was_released: true });
     scene.now += TTL;
-    assert!(matches!(scene.judge(), BrakeVerdict::Engaged(_)));
+    std::assert_matches!(scene.judge(), BrakeVerdict::Engaged(_));
 }
 
 #[test]

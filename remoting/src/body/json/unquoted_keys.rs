@@ -164,7 +164,7 @@ mod tests {
     #[test]
     fn strict_text_is_not_copied() {
         let strict = br#"{"0":[1,-2,{"a":null}],"b":"{0:1}"}"#;
-        assert!(matches!(quoted(strict), Ok(Cow::Borrowed(_))));
+        std::assert_matches!(quoted(strict), Ok(Cow::Borrowed(_)));
     }
 
     #[test]

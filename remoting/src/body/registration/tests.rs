@@ -152,7 +152,7 @@ fn what_fastjson_takes_is_taken() {
         "topicQueueMappingDetailMap":{"S":{"hostedQueues":{0:[{"gen":0}]}}},
         "topicQueueMappingInfoMap":{"S":{"currIdMap":{0:0,"1":"1"},"bname":"b","topic":"S"}}}}"#;
     // No stock program quotes the values in a map of integers, so that is refused.
-    assert!(matches!(decode(513, json), Err(BodyError::Json(_))));
+    std::assert_matches!(decode(513, json), Err(BodyError::Json(_)));
     let json = String::from_utf8(json.to_vec()).unwrap().replace("\"1\":\"1\"", "\"1\":1");
     let read = decode(513, json.as_bytes()).unwrap();
     assert_eq!(read.filter_servers, None);
@@ -186,7 +186,7 @@ fn a_refusal_says_what_was_wrong() {
         assert_refused(513, &body, "more than 1024 entries");
     }
     let deep = format!("{{\"a\":{}", "[".repeat(100_000));
-    assert!(matches!(decode(513, deep.as_bytes()), Err(BodyError::TooDeep { .. })));
+    std::assert_matches!(decode(513, deep.as_bytes()), Err(BodyError::TooDeep { .. }));
 }
 
 #[test]
@@ -260,6 +260,6 @@ fn topic_lines_are_five_parts_and_what_follows() {
         " 1 2 6 SINGLE_TAG",
         "T 1 2 2147483648 SINGLE_TAG",
     ] {
-        assert!(matches!(read(line), Err(BodyError::Layout(_))), "{line}");
+        std::assert_matches!(read(line), Err(BodyError::Layout(_)), "{line}");
     }
 }

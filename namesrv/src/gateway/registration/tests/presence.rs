@@ -154,7 +154,7 @@ async fn the_presence_of_an_ended_registration_is_refused_and_dials_nobody() {
     register(&scene, 2, HOST).await;
     let (service, key) = (&scene.replica(2).service, master("a"));
     let held = service.hold_presence((&key, ended), HOST.parse().ok(), Instant::now()).await;
-    assert!(matches!(held, Err(ServiceError::Expired)), "{held:?}");
+    std::assert_matches!(held, Err(ServiceError::Expired));
     assert_eq!(scene.hosts.dialled(), [""; 0]);
 }
 

@@ -259,7 +259,7 @@ impl ClusterScene {
     }
 
     pub(super) async fn until(&self, within: Duration, holds: impl Fn(&Self) -> bool) {
-        until_within(within, "it holds", async || holds(self).then_some(()).ok_or("not yet")).await;
+        until_within(within, "it holds", async || holds(self).ok_or("not yet")).await;
     }
 }
 
