@@ -309,9 +309,9 @@ impl ServiceError {
     /// it or people search for it (`DefaultRequestProcessor`, `ClientRequestProcessor`).
     pub(crate) fn remark(&self) -> String {
         match self {
-            Self::NotFound(Missing::Topic { .. }) => format!(
-                "{self}\nSee https://rocketmq.apache.org/docs/bestPractice/06FAQ for further details."
-            ),
+            Self::NotFound(Missing::Topic { .. }) => {
+                format!("{self}\nSee https://rocketmq.apache.org/docs/faq/ for further details.")
+            }
             Self::NotFound(Missing::KvKey { namespace, key }) => {
                 format!("No config item, Namespace: {namespace} Key: {key}")
             }
