@@ -32,7 +32,12 @@ public final class Drain {
             messages.forEach(_ -> all.countDown());
             return ConsumeConcurrentlyStatus.CONSUME_SUCCESS;
         };
-        DefaultMQPushConsumer consumer = Member.start(group, topic, one -> one.registerMessageListener(listener));
+        DefaultMQPushConsumer consumer = Consumers.start(() -> {
+            DefaultMQPushConsumer one = new DefaultMQPushConsumer(group);
+            one.subscribe(topic, "*");
+            one.registerMessageListener(listener);
+            return one;
+        });
         first.await();
         long cpu = cpuMs();
         long wall = System.nanoTime();

@@ -11,7 +11,6 @@ import org.apache.rocketmq.client.producer.DefaultMQProducer;
 import org.apache.rocketmq.client.producer.SendCallback;
 import org.apache.rocketmq.client.producer.SendResult;
 import org.apache.rocketmq.client.producer.selector.SelectMessageQueueByHash;
-import org.apache.rocketmq.common.consumer.ConsumeFromWhere;
 import org.apache.rocketmq.common.message.Message;
 import org.apache.rocketmq.common.message.MessageClientExt;
 import org.apache.rocketmq.common.message.MessageDecoder;
@@ -106,7 +105,8 @@ public final class Exchange {
                 producer = producer("exchange-producers-" + order[1]);
             }
             case "whole" -> whole(order);
-            case "listen" -> listen(order[1], order[2], order[3], Integer.parseInt(order[4]), order[5]);
+            case "listen" -> consumers.put(order[1], Consumers.start(() ->
+                consumer(order[1], order[2], order[3], Integer.parseInt(order[4]), order[5])));
             case "hush" -> consumers.remove(order[1]).shutdown();
             default -> throw new IllegalArgumentException(order[0]);
         }
@@ -177,12 +177,11 @@ public final class Exchange {
             "at", result.getOffsetMsgId());
     }
 
-    private void listen(String group, String topic, String expression, int retries, String kind)
-        throws Exception {
+    private static DefaultMQPushConsumer consumer(
+        String group, String topic, String expression, int retries, String kind) throws Exception {
         DefaultMQPushConsumer consumer = new DefaultMQPushConsumer(group);
         consumer.setPollNameServerInterval(1000);
         consumer.setPersistConsumerOffsetInterval(1000);
-        consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
         consumer.setMaxReconsumeTimes(retries);
         consumer.subscribe(topic, expression);
         if (kind.equals("orderly")) {
@@ -196,8 +195,7 @@ public final class Exchange {
                     ? ConsumeConcurrentlyStatus.CONSUME_SUCCESS
                     : ConsumeConcurrentlyStatus.RECONSUME_LATER);
         }
-        consumer.start();
-        consumers.put(group, consumer);
+        return consumer;
     }
 
     /** Says what came; whether it can be consumed. */

@@ -7,7 +7,6 @@ import org.apache.rocketmq.client.consumer.listener.ConsumeConcurrentlyStatus;
 import org.apache.rocketmq.client.consumer.listener.ConsumeOrderlyStatus;
 import org.apache.rocketmq.client.consumer.listener.MessageListenerConcurrently;
 import org.apache.rocketmq.client.consumer.listener.MessageListenerOrderly;
-import org.apache.rocketmq.common.consumer.ConsumeFromWhere;
 import org.apache.rocketmq.common.message.MessageExt;
 
 /**
@@ -24,34 +23,17 @@ public final class Member {
         System.setProperty("rocketmq.namesrv.addr", words[0]);
         for (String group : List.of("concurrent", "ordered")) {
             OutputStream journal = new FileOutputStream(words[3] + "/" + group, true);
-            start(group, words[1], consumer -> setUp(consumer, group, words[2], journal));
+            Consumers.start(() -> consumer(group, words[1], words[2], journal));
         }
         Line.print("joined", true);
         System.in.transferTo(OutputStream.nullOutputStream());
         Runtime.getRuntime().halt(0);
     }
 
-    /** Starts a consumer at the first message. A cold JVM on a busy machine may miss the deadline of its first request. */
-    static DefaultMQPushConsumer start(String group, String topic, Consumer<DefaultMQPushConsumer> setUp)
+    private static DefaultMQPushConsumer consumer(String group, String topic, String member, OutputStream journal)
         throws Exception {
-        for (int tries = 1; ; tries++) {
-            DefaultMQPushConsumer consumer = new DefaultMQPushConsumer(group);
-            consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
-            consumer.subscribe(topic, "*");
-            setUp.accept(consumer);
-            try {
-                consumer.start();
-                return consumer;
-            } catch (IllegalStateException unanswered) {
-                consumer.shutdown();
-                if (tries == 10) {
-                    throw unanswered;
-                }
-            }
-        }
-    }
-
-    private static void setUp(DefaultMQPushConsumer consumer, String group, String member, OutputStream journal) {
+        DefaultMQPushConsumer consumer = new DefaultMQPushConsumer(group);
+        consumer.subscribe(topic, "*");
         consumer.setPersistConsumerOffsetInterval(1000);
         // The test's broker forgets a silent member sooner than the default heartbeats come.
         consumer.setHeartbeatBrokerInterval(2000);
@@ -66,6 +48,7 @@ public final class Member {
                 return ConsumeConcurrentlyStatus.CONSUME_SUCCESS;
             });
         }
+        return consumer;
     }
 
     /** Each line is one write, so that the lines of several processes do not mix. */

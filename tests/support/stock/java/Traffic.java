@@ -10,7 +10,6 @@ import org.apache.rocketmq.client.consumer.listener.MessageListenerConcurrently;
 import org.apache.rocketmq.client.consumer.rebalance.AllocateMessageQueueAveragely;
 import org.apache.rocketmq.client.producer.DefaultMQProducer;
 import org.apache.rocketmq.client.producer.SendResult;
-import org.apache.rocketmq.common.consumer.ConsumeFromWhere;
 import org.apache.rocketmq.common.message.Message;
 import org.apache.rocketmq.common.message.MessageExt;
 import org.apache.rocketmq.remoting.RPCHook;
@@ -64,13 +63,8 @@ public final class Traffic {
         RPCHook signing = accessKey == null
             ? null
             : new AclClientRPCHook(new SessionCredentials(accessKey, System.getenv("SECRET_KEY")));
-        DefaultMQPushConsumer consumer = new DefaultMQPushConsumer(
-            name + "-consumers", signing, new AllocateMessageQueueAveragely());
-        consumer.setPollNameServerInterval(pollInterval);
-        consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
-        consumer.subscribe(topic, "*");
         CompletableFuture<Void> ready = new CompletableFuture<>();
-        consumer.registerMessageListener((MessageListenerConcurrently) (messages, context) -> {
+        MessageListenerConcurrently listener = (messages, context) -> {
             // A stored message may arrive before `start` returns, and "ready" must be the first line.
             ready.join();
             for (MessageExt message : messages) {
@@ -79,20 +73,27 @@ public final class Traffic {
                     "broker", context.getMessageQueue().getBrokerName());
             }
             return ConsumeConcurrentlyStatus.CONSUME_SUCCESS;
-        });
+        };
         DefaultMQProducer producer = new DefaultMQProducer(name + "-producers", signing);
         producer.setPollNameServerInterval(pollInterval);
         boolean takesOver = words.length > 4;
         if (takesOver) {
             // A heartbeat that the client skips in a rebalance would stall the consumer for 30 s.
-            consumer.setHeartbeatBrokerInterval(pollInterval);
+            producer.setHeartbeatBrokerInterval(pollInterval);
         }
         // Other JVMs may have all processors for seconds, so that a stock broker answers late.
         producer.setSendMsgTimeout(10_000);
-        // The first to start gives its intervals to the client instance that both may share.
-        producer.setHeartbeatBrokerInterval(consumer.getHeartbeatBrokerInterval());
         producer.start();
-        consumer.start();
+        Consumers.start(() -> {
+            DefaultMQPushConsumer consumer = new DefaultMQPushConsumer(
+                name + "-consumers", signing, new AllocateMessageQueueAveragely());
+            // Both get the same intervals, because they may share a client instance.
+            consumer.setPollNameServerInterval(pollInterval);
+            consumer.setHeartbeatBrokerInterval(producer.getHeartbeatBrokerInterval());
+            consumer.subscribe(topic, "*");
+            consumer.registerMessageListener(listener);
+            return consumer;
+        });
         Line.print("ready", true);
         ready.complete(null);
 
