@@ -14,7 +14,7 @@ use signpost_chaos::checks::{self, Evidence, agreement, leases};
 use signpost_chaos::history::Operation;
 use signpost_chaos::random::Random;
 use signpost_chaos::verdict::Counters;
-use signpost_raft::machine::{NodeId, Term};
+use signpost_raft::machine::{Index, NodeId, Term};
 
 use crate::cluster::Cluster;
 use crate::faults::{CLOCKS_QUICK_PERCENT, Faults, Targets};
@@ -42,7 +42,9 @@ const FIRST_FAULT: Duration = Duration::from_millis(1_500);
 
 /// From here on nothing else goes wrong, so that all replicas are at work when their power is cut.
 const CALM: Duration = Duration::from_millis(58_000);
-const LAST_POWER_CUT: Duration = Duration::from_millis(59_000);
+/// The power is cut in this time, as soon as an entry is applied: a sync that comes too late has not come yet.
+const LAST_POWER_CUT: Range<Duration> =
+    Duration::from_millis(59_000)..Duration::from_millis(59_500);
 
 /// Claim 10: ten election times after the last fault all is well.
 const REST_WITHIN: Duration = ELECTION_MAX.saturating_mul(10);
@@ -135,7 +137,11 @@ impl Running {
         }
         self.faults.heal(&mut self.targets);
         if calm < WORK {
-            self.work_until(LAST_POWER_CUT);
+            self.work_until(LAST_POWER_CUT.start);
+            let applied = self.highest_applied();
+            while self.highest_applied() <= applied && self.now() < LAST_POWER_CUT.end {
+                self.step();
+            }
             self.faults.cut_power(&mut self.targets);
             self.work_until(WORK);
             self.faults.heal(&mut self.targets);
@@ -176,6 +182,10 @@ impl Running {
         while self.now() < until {
             self.step();
         }
+    }
+
+    fn highest_applied(&self) -> Option<Index> {
+        self.targets.cluster.states().iter().map(|replica| replica.applied).max()
     }
 
     /// Reading the state of the replicas is too slow to do in every tick.
