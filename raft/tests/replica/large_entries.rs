@@ -50,9 +50,10 @@ async fn the_leader_stays_and_reads_go_on_while_all_disks_write_a_large_entry() 
 async fn a_read_at_the_leader_outlasts_a_round_that_fails_beside_a_large_entry() {
     let (cluster, nodes) = Cluster::patient([1, 2, 3]).with_networks().await;
     let lead = leader(&nodes).await;
-    block_disks(&cluster, true);
+    let last_index = || lead.replica.log_counters().last_index;
+    let before = last_index();
     let meanwhile = async {
-        until("all write it", || cluster.disks.values().all(SimulatedDisk::has_blocked)).await;
+        until("it is appended", || last_index() > before).await;
         // The followers fall silent, as those of the former release do while they sync.
         let network = &cluster.networks[&lead.id()];
         cluster.common.peers.values().for_each(|address| network.set(address, Trouble::Held));
@@ -60,11 +61,11 @@ async fn a_read_at_the_leader_outlasts_a_round_that_fails_beside_a_large_entry()
             // A round fails after this time at the latest.
             sleep(cluster.common.election_timeout_max + Duration::from_millis(100)).await;
             network.heal();
-            block_disks(&cluster, false);
         };
         tokio::join!(lead.replica.read_index(soon(), None), opening).0
     };
-    let (large, read) = tokio::join!(lead.propose("x".repeat(ENTRY_BYTES)), meanwhile);
+    // The time that this size is given exceeds a round by more than any stall of the machine.
+    let (large, read) = tokio::join!(lead.propose("x".repeat(2 * ENTRY_BYTES)), meanwhile);
     large.expect("it is acknowledged");
     read.expect("it is confirmed");
 }
