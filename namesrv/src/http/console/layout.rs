@@ -1,8 +1,8 @@
 //! The frame of all pages, and the page that says why a request was refused.
 
 use axum::http::{HeaderValue, StatusCode, header};
-use axum::response::{Html, IntoResponse, Redirect, Response};
-use maud::{DOCTYPE, Markup, html};
+use axum::response::{IntoResponse, Redirect, Response};
+use maud::{DOCTYPE, Html, html};
 
 use super::page_request::PageRequest;
 use super::parts::{sentence, url};
@@ -17,7 +17,7 @@ const REFRESH: &str = "signpost-refresh";
 
 pub(super) struct Page {
     title: String,
-    body: Markup,
+    body: Html,
     /// The entry of the navigation that it belongs to. Only pages that have one refresh themselves.
     section: Option<Section>,
     status: StatusCode,
@@ -25,12 +25,12 @@ pub(super) struct Page {
 
 impl Page {
     /// A page that refreshes itself when the cluster changes.
-    pub(super) fn live(section: Section, title: impl Into<String>, body: Markup) -> Self {
+    pub(super) fn live(section: Section, title: impl Into<String>, body: Html) -> Self {
         Self { section: Some(section), ..Self::still(title, body) }
     }
 
     /// A page that does not refresh itself.
-    pub(super) fn still(title: impl Into<String>, body: Markup) -> Self {
+    pub(super) fn still(title: impl Into<String>, body: Html) -> Self {
         Self { title: title.into(), body, section: None, status: StatusCode::OK }
     }
 
@@ -65,7 +65,7 @@ impl Page {
                 }
             }
         };
-        let mut response = (self.status, Html(page.into_string())).into_response();
+        let mut response = (self.status, axum::response::Html(page.into_string())).into_response();
         if self.status == StatusCode::UNAUTHORIZED {
             let challenge = HeaderValue::from_static("Bearer");
             response.headers_mut().insert(header::WWW_AUTHENTICATE, challenge);
@@ -75,7 +75,7 @@ impl Page {
 }
 
 /// The bar at the top. Visitors without any role see it too, so it has only what the headers of every answer tell.
-fn top(request: &PageRequest, current: Option<Section>) -> Markup {
+fn top(request: &PageRequest, current: Option<Section>) -> Html {
     html! {
         header.top {
             a.brand href="/" {

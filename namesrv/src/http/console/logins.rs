@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::{HeaderMap, header};
-use maud::Markup;
+use maud::Html;
 use parking_lot::Mutex;
 use subtle::ConstantTimeEq;
 use tokio::time::Instant;
@@ -33,7 +33,7 @@ pub(super) struct Login {
     token: [u8; 32],
     ends: Instant,
     /// The outcome of its last action, until a page has shown it.
-    notice: Mutex<Option<Markup>>,
+    notice: Mutex<Option<Html>>,
     /// The fingerprint of the plan that it has confirmed last. A double click sends it again.
     pub(super) confirmed: Mutex<Option<String>>,
 }
@@ -44,7 +44,7 @@ impl Login {
     }
 
     /// Stores what the next page shall say, and returns what was stored before.
-    pub(super) fn replace_notice(&self, notice: Option<Markup>) -> Option<Markup> {
+    pub(super) fn replace_notice(&self, notice: Option<Html>) -> Option<Html> {
         std::mem::replace(&mut self.notice.lock(), notice)
     }
 

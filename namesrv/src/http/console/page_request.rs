@@ -6,7 +6,7 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::http::Method;
 use axum::http::request::Parts;
-use maud::{Markup, html};
+use maud::{Html, html};
 use tokio::time::Instant;
 
 use super::fields::{FORM_BYTES_MAX, Fields};
@@ -94,7 +94,7 @@ impl PageRequest {
     }
 
     /// The tables with every acknowledged write. Without a quorum: this replica's own tables, and a warning to show.
-    pub(super) async fn tables(&self) -> Result<(Arc<View>, Markup), ServiceError> {
+    pub(super) async fn tables(&self) -> Result<(Arc<View>, Html), ServiceError> {
         let reads = self.api.service.reads();
         if self.api.service.status().leader.is_some()
             && let Ok(view) = reads.latest(self.soon()).await

@@ -5,7 +5,7 @@
 use std::borrow::Cow;
 use std::time::{Duration, UNIX_EPOCH};
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::fields::Fields;
 use super::sections::Section;
@@ -26,17 +26,17 @@ fn cut(text: &str, chars_max: usize) -> Cow<'_, str> {
 }
 
 /// A name from outside. `bdi` keeps a name that is written from right to left from turning its neighbours around.
-pub(super) fn name(name: &str) -> Markup {
+pub(super) fn name(name: &str) -> Html {
     html! { bdi { (cut(name, NAME_CHARS_MAX)) } }
 }
 
 /// A sentence that may have names in it.
-pub(super) fn sentence(text: &str) -> Markup {
+pub(super) fn sentence(text: &str) -> Html {
     html! { bdi { (cut(text, SENTENCE_CHARS_MAX)) } }
 }
 
 /// The first `shown` names of a list.
-pub(super) fn some_names(mut names: impl Iterator<Item = impl AsRef<str>>, shown: usize) -> Markup {
+pub(super) fn some_names(mut names: impl Iterator<Item = impl AsRef<str>>, shown: usize) -> Html {
     let first: Vec<_> = names.by_ref().take(shown).collect();
     let more = names.count();
     html! {
@@ -49,7 +49,7 @@ pub(super) fn topic_address(topic: &str) -> String {
     url(Section::Topic.path(), &[("topic", topic)])
 }
 
-pub(super) fn topic_link(topic: &str) -> Markup {
+pub(super) fn topic_link(topic: &str) -> Html {
     html! { a href=(topic_address(topic)) { (name(topic)) } }
 }
 
@@ -90,7 +90,7 @@ pub(super) fn permission(perm: u32) -> &'static str {
 
 /// A table. A heading that begins with `#` marks a column of numbers. On a narrow screen the table scrolls separately
 /// from the page. It can take the focus, so that it can be scrolled with the keyboard.
-pub(super) fn table(label: &str, headings: &[&str], rows: Markup) -> Markup {
+pub(super) fn table(label: &str, headings: &[&str], rows: Html) -> Html {
     html! {
         div.scroll role="region" aria-label=(label) tabindex="0" {
             table {
@@ -106,12 +106,12 @@ pub(super) fn table(label: &str, headings: &[&str], rows: Markup) -> Markup {
 }
 
 /// A link in a row of a table. Screen readers list links without their rows, so they are also told what it is about.
-pub(super) fn row_action(address: &str, label: &str, about: &str) -> Markup {
+pub(super) fn row_action(address: &str, label: &str, about: &str) -> Html {
     html! { a href=(address) { (label) span.unseen { " " (name(about)) } } }
 }
 
 /// A form with one field, which reloads the page. `more` are further fields.
-pub(super) fn search(label: &str, fields: &Fields, more: Markup) -> Markup {
+pub(super) fn search(label: &str, fields: &Fields, more: Html) -> Html {
     html! {
         form.row role="search" {
             label { (label) input type="search" name="q" value=(fields.text("q")); }
@@ -154,7 +154,7 @@ impl<T> Paged<T> {
     }
 
     /// Says which rows these are, and links to the others. The links keep the fields in `kept`.
-    pub(super) fn links(&self, noun: &str, path: &str, fields: &Fields, kept: &[&str]) -> Markup {
+    pub(super) fn links(&self, noun: &str, path: &str, fields: &Fields, kept: &[&str]) -> Html {
         let (last, first_row) = (self.total.div_ceil(self.size), (self.page - 1) * self.size);
         let link = |page: usize, label: &str| {
             let page = page.to_string();
@@ -176,7 +176,7 @@ impl<T> Paged<T> {
 }
 
 /// A bar beside a number. Screen readers skip it, because they read the number.
-pub(super) fn bar(value: u64, of: u64, class: &str) -> Markup {
+pub(super) fn bar(value: u64, of: u64, class: &str) -> Html {
     let percent = (value as f64 / of.max(1) as f64 * 100.0).min(100.0);
     html! {
         svg.bar viewBox="0 0 100 8" preserveAspectRatio="none" aria-hidden="true" {
@@ -187,7 +187,7 @@ pub(super) fn bar(value: u64, of: u64, class: &str) -> Markup {
 }
 
 /// A chart with a column for each value. Its captions are outside the SVG, so that they keep their size on a phone.
-pub(super) fn columns(label: &str, values: &[usize]) -> Markup {
+pub(super) fn columns(label: &str, values: &[usize]) -> Html {
     let highest = values.iter().copied().max().unwrap_or(0).max(1);
     html! {
         svg.columns viewBox=(format!("0 0 {} 100", values.len() * 10)) preserveAspectRatio="none" role="img"

@@ -13,7 +13,7 @@ mod plans;
 use Section::{Alarms, Brokers, Cluster, Topics};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Redirect, Response};
-use maud::{Markup, html};
+use maud::{Html, html};
 use xxhash_rust::xxh3::xxh3_128;
 
 use self::plans::{Plan, ServiceCall};
@@ -161,16 +161,13 @@ impl ConsoleAction {
 impl Plan {
     /// A hash of the call and its preview.
     fn fingerprint(&self) -> String {
-        format!("{:032x}", xxh3_128(format!("{:?}{}", self.call, self.preview.0).as_bytes()))
+        format!("{:032x}", xxh3_128(format!("{:?}{:?}", self.call, self.preview).as_bytes()))
     }
 }
 
 impl ServiceCall {
     /// Makes the call. Returns the notice for the visitor and the page that shows it. `None` means the action's section.
-    async fn make(
-        &self,
-        caller: &AdmittedCaller,
-    ) -> Result<(Markup, Option<String>), ServiceError> {
+    async fn make(&self, caller: &AdmittedCaller) -> Result<(Html, Option<String>), ServiceError> {
         let due = caller.service().deadline();
         let said = match self {
             Self::ChangeTopic { topic, change } => {

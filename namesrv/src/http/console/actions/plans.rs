@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use signpost_api::{ChangeTopic, DRAIN_MS, TopicSettings};
 use signpost_options::parse_duration;
 use signpost_raft::blocking::run_blocking;
@@ -26,7 +26,7 @@ use crate::topics::{changed_queues, pending, system, told_of_deletion};
 pub(super) struct Plan {
     pub(super) call: ServiceCall,
     /// What will change. It must not have times in it, because it is compared when the visitor confirms it.
-    pub(super) preview: Markup,
+    pub(super) preview: Html,
     /// Text below the preview. It is not compared, because it may change all the time.
     pub(super) background: Option<String>,
 }
@@ -43,7 +43,7 @@ pub(super) enum ServiceCall {
 pub(super) const TOPIC_FIELDS: &[&str] =
     &["topic", "cluster", "brokers", "read", "write", "perm", "order"];
 
-pub(super) fn topic_form(fields: &Fields, tables: &RouteTables) -> Markup {
+pub(super) fn topic_form(fields: &Fields, tables: &RouteTables) -> Html {
     let choice = |label: &str, field: &str, options: &[(&str, &str)]| {
         html! {
             label {
@@ -195,7 +195,7 @@ pub(super) fn delete_topic(fields: &Fields, tables: &RouteTables) -> Checked<Pla
 
 pub(super) const DRAIN_FIELDS: &[&str] = &["broker", "for", "reason", "force"];
 
-pub(super) fn drain_form(fields: &Fields) -> Markup {
+pub(super) fn drain_form(fields: &Fields) -> Html {
     html! {
         label { "Broker" input name="broker" value=(fields.text("broker")) required; }
         label { "For how long, such as 30m or 2h" input name="for" value=(fields.given("for").unwrap_or("1h")) required; }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use itertools::Itertools as _;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::super::actions::ConsoleAction;
 use super::super::layout::{Page, PageResult};
@@ -60,7 +60,7 @@ pub(super) async fn page(request: &PageRequest, caller: &AdmittedCaller) -> Page
     Ok(Page::live(Section::Brokers, "Brokers", body))
 }
 
-fn row(live: &Registration, left_ms: Option<u64>, is_drained: bool) -> Markup {
+fn row(live: &Registration, left_ms: Option<u64>, is_drained: bool) -> Html {
     let (key, ttl_ms) = (&live.key, live.lease_ttl_ms);
     let of_broker = |path| url(path, &[("broker", &key.name)]);
     html! {
@@ -100,7 +100,7 @@ fn row(live: &Registration, left_ms: Option<u64>, is_drained: bool) -> Markup {
 }
 
 /// A drain outlasts the registrations of its broker, so drains have a list of their own.
-fn drains(request: &PageRequest, drains: &[(&str, &Drain)]) -> Markup {
+fn drains(request: &PageRequest, drains: &[(&str, &Drain)]) -> Html {
     let rows = html! {
         @for (broker, drain) in drains.iter().take(DRAINS) {
             tr {
@@ -127,7 +127,7 @@ fn drains(request: &PageRequest, drains: &[(&str, &Drain)]) -> Markup {
 const GROUPS: usize = 20;
 const MEMBERS: usize = 8;
 
-async fn groups(request: &PageRequest, found: &[&str]) -> Markup {
+async fn groups(request: &PageRequest, found: &[&str]) -> Html {
     let names: BTreeSet<String> = found.iter().take(GROUPS).map(ToString::to_string).collect();
     if names.is_empty() {
         return html! {};
@@ -150,7 +150,7 @@ async fn groups(request: &PageRequest, found: &[&str]) -> Markup {
     }
 }
 
-fn group_row(state: &GroupState) -> Markup {
+fn group_row(state: &GroupState) -> Html {
     let GroupState { group, evidence, .. } = state;
     html! {
         tr {

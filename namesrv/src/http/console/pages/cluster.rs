@@ -3,7 +3,7 @@
 
 use std::cmp::Reverse;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::super::actions::ConsoleAction;
 use super::super::layout::Page;
@@ -124,7 +124,7 @@ fn digests_agree(state: &ReplicaState, states: &States) -> Option<bool> {
     (level().count() > 1).then(|| level().all(|other| other.digest == state.digest))
 }
 
-fn replicas(status: &Status, states: &States) -> Markup {
+fn replicas(status: &Status, states: &States) -> Html {
     let headings = [
         "Replica",
         "Role",
@@ -161,7 +161,7 @@ fn replicas(status: &Status, states: &States) -> Markup {
     table("Replicas", &headings, rows)
 }
 
-fn state_cells(state: &ReplicaState, states: &States, leads: bool) -> Markup {
+fn state_cells(state: &ReplicaState, states: &States, leads: bool) -> Html {
     let lag = lag(state, states);
     html! {
         td { span.tag.good[leads] { (state.role) @if state.role == "leader" && !leads { ", unconfirmed" } } }
@@ -187,7 +187,7 @@ fn size(bytes: u64) -> String {
     }
 }
 
-fn largest_brokers(tables: &RouteTables) -> Markup {
+fn largest_brokers(tables: &RouteTables) -> Html {
     let mut brokers: Vec<_> =
         tables.brokers().map(|(name, _)| (tables.topics_of_len(name) as u64, name)).collect();
     brokers.sort_by_key(|(topics, _)| Reverse(*topics));
@@ -208,7 +208,7 @@ fn largest_brokers(tables: &RouteTables) -> Markup {
 }
 
 /// The events of the history by minute. The history is bounded, and so is this work.
-fn activity(tables: &RouteTables, now_ms: u64) -> Markup {
+fn activity(tables: &RouteTables, now_ms: u64) -> Html {
     let mut minutes = [0; MINUTES];
     for time_ms in tables.history().since(0).filter_map(|event| event.time_ms) {
         let age = usize::try_from(now_ms.saturating_sub(time_ms) / 60_000).unwrap_or(MINUTES);

@@ -1,6 +1,6 @@
 //! What has changed, and why a route is as it is.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use signpost_api::{Author, EVENT_KINDS, Event};
 use signpost_raft::blocking::run_blocking;
 
@@ -64,7 +64,7 @@ pub(super) async fn page(request: &PageRequest) -> PageResult {
     Ok(Page::live(Section::History, "History", body))
 }
 
-fn change(event: &Event) -> Markup {
+fn change(event: &Event) -> Html {
     html! {
         span.tag { (event.kind) } " "
         b { @if event.kind == "topic" { (topic_link(&event.subject)) } @else { (name(&event.subject)) } }
@@ -73,7 +73,7 @@ fn change(event: &Event) -> Markup {
     }
 }
 
-pub(super) fn author(by: &Author) -> Markup {
+pub(super) fn author(by: &Author) -> Html {
     html! {
         (name(&by.who))
         @if let Some(host) = &by.host { " from " (host) }
@@ -101,11 +101,7 @@ pub(super) async fn explain(request: &PageRequest) -> PageResult {
     Ok(Page::live(Section::Explain, "Explain", body))
 }
 
-pub(super) async fn explanation(
-    request: &PageRequest,
-    tables: &RouteTables,
-    topic: &str,
-) -> Markup {
+pub(super) async fn explanation(request: &PageRequest, tables: &RouteTables, topic: &str) -> Html {
     let left = |drain: &_| request.api.service.drains.left(drain);
     let mut found = run_blocking(|| history::explain(tables, topic, left));
     request.api.service.mind_dead_masters(&mut found, request.soon()).await;

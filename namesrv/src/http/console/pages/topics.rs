@@ -1,6 +1,6 @@
 //! The list of topics, and the route of one.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use signpost_raft::blocking::run_blocking_if;
 
 use super::super::actions::ConsoleAction;
@@ -41,7 +41,7 @@ pub(super) async fn list(request: &PageRequest) -> PageResult {
 }
 
 /// The counts are those of the queues that clients can use.
-fn row(request: &PageRequest, tables: &RouteTables, topic: &str) -> Markup {
+fn row(request: &PageRequest, tables: &RouteTables, topic: &str) -> Html {
     let brokers = tables.topic(topic).map_or(&[][..], |row| &row.queues);
     let (mut read, mut write) = (0_u64, 0_u64);
     for (broker, row) in brokers {
@@ -92,7 +92,7 @@ pub(super) async fn one(request: &PageRequest) -> PageResult {
     Ok(Page::live(Section::Topics, format!("Topic {topic}"), body))
 }
 
-fn queues(request: &PageRequest, route: &RouteView) -> PageResult<Markup> {
+fn queues(request: &PageRequest, route: &RouteView) -> PageResult<Html> {
     let paged = Paged::of(route.queue_datas.iter(), ROWS, &request.fields)?;
     let most = route.queue_datas.iter().map(|queues| queues.write_queue_nums).max().unwrap_or(0);
     let rows = html! {
