@@ -9,7 +9,7 @@
 //! | 401, 403 of a replica to a token or certificate | each replica once | each replica once | each replica once |
 //! | 403 of a replica without a quorum | next replica | next replica | next replica |
 //! | 404 of a replica whose release lacks the call | each replica once | each replica once | each replica once |
-//! | 503 `refused` about access control, an upgrade, a drain, a group, or a non-member | failed | failed | failed |
+//! | 503 `refused` about access control, an upgrade, a drain, a group, or an impossible change of members | failed | failed | failed |
 //! | other 4xx | failed | failed | failed |
 //!
 //! Answers of replicas have the header `Signpost-Index`. A proxy (Envoy) also answers 503 when the connection to the

@@ -48,7 +48,8 @@ pub enum MemberError {
         /// The leader, if known.
         leader: Option<NodeId>,
     },
-    /// It does not make sense in the present state. Nothing was changed.
+    /// It does not make sense in the present state. Nothing was changed. Clients retry unless they recognise the text
+    /// (`FINAL_REFUSALS` in `signpost-client`).
     #[error("{0}")]
     Refused(String),
     /// No quorum has confirmed this leader, or an earlier change, in time. Nothing was changed.
@@ -227,8 +228,11 @@ impl RunningReplica {
         if to == status.node_id {
             return Ok(());
         }
-        if !status.ids_with(MemberRole::Voter).any(|id| id == to) {
-            return refused(format!("replica {to} does not vote"));
+        // The status may not show a recent promotion yet, so only the committed membership justifies a refusal.
+        if !status.ids_with(MemberRole::Voter).any(|id| id == to)
+            && self.begin_change(deadline).await?.role_of(to)? == MemberRole::Learner
+        {
+            return refused(format!("replica {to} does not vote: promote it first"));
         }
         if !answers(&self.core, to, ping_deadline(deadline)).await {
             return refused(format!("replica {to} does not answer: start it, or choose another"));
@@ -396,7 +400,6 @@ struct MembershipGuard<'r> {
 impl MembershipGuard<'_> {
     fn role_of(&self, id: NodeId) -> Result<MemberRole, MemberError> {
         let role = self.members.iter().find(|member| member.id == id).map(|member| member.role);
-        // Clients match this text to stop retrying.
         role.ok_or_else(|| MemberError::Refused(format!("replica {id} is no member")))
     }
 

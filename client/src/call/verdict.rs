@@ -16,6 +16,18 @@ const DEFAULT_RETRY_AFTER: Duration = Duration::from_millis(200);
 const UNANSWERED: &str = "It cannot be answered now";
 /// The detail of a 404 for a path that a replica does not know.
 const OUTDATED: &str = "this replica runs a release without this call, and must be upgraded";
+/// Words of the refusals of a membership change that waiting cannot help. Others may be temporary, as while a new member
+/// catches up. All have the same `reason`, so replicas of all releases keep these words.
+const FINAL_REFUSALS: [&str; 8] = [
+    " is no member",
+    " is a member, at ",
+    " votes already",
+    " does not vote: promote it first",
+    " is the last one that votes",
+    "a number is never given again",
+    "a new replica must be empty",
+    "their addresses too long",
+];
 /// This much is kept of the text of an error without problem details.
 const MAX_EXCERPT_CHARS: usize = 256;
 
@@ -94,9 +106,9 @@ pub(super) fn judge(
             .push_str("; but this replica has no quorum, and may not know of a new right");
     }
     let other_history = problem.conflict() == Some(Conflict::OtherHistory);
-    // Other refusals of a membership change may be temporary. Replicas of all releases use these words.
-    let for_good = (request.refused_for_good || problem.detail.ends_with(" is no member"))
-        && matches!(problem.reason.as_deref(), Some("refused" | "cluster-version"));
+    let for_good = matches!(problem.reason.as_deref(), Some("refused" | "cluster-version"))
+        && (request.refused_for_good
+            || FINAL_REFUSALS.iter().any(|words| problem.detail.contains(words)));
     let cause = Cause::Refused { problem, retry_after, replica: raw.freshness.replica };
     match status {
         StatusCode::CONFLICT if other_history => retry_or_stop(request, cause),

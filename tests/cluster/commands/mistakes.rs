@@ -38,9 +38,6 @@ async fn what_people_type_works_or_is_answered_with_what_is_right() {
     let deleted = signpost("topic delete order", &variables).await;
     deleted.exits(0, &["there was no topic order,", "did you mean orders?", "broker that is away"]);
     signpost("topic create orders --brokers ,", &variables).await.exits(64, &["at least one name"]);
-    let removed =
-        timeout(Duration::from_secs(30), cluster.as_admin(1, "cluster remove 9 --timeout 1m"));
-    removed.await.expect("not repeated").exits(1, &["replica 9 is no member"]);
     let status = signpost("status", &variables).await;
     assert_eq!((status.code, status.stdout.lines().count()), (0, 4), "{status:?}");
 
@@ -62,6 +59,29 @@ async fn what_people_type_works_or_is_answered_with_what_is_right() {
     watch.env_clear().args(["route", "orders", "--watch", "--timeout=1s", "--namesrv", &remoting]);
     Process::start("watch", watch, &cluster.path("watch.log")).says("RocketMQ's").await;
     broker.stop().await;
+}
+
+#[tokio::test]
+async fn a_change_of_members_that_can_never_succeed_is_not_repeated() {
+    let mut cluster = Cluster::start(Settings::single()).await;
+    let mut other = Cluster::start(Settings::single()).await;
+    cluster.add(1, 3).await;
+    other.add(1, 4).await;
+    other.ready(4).await;
+    for (words, reason) in [
+        ("remove 9", "replica 9 is no member"),
+        ("transfer 9", "replica 9 is no member"),
+        ("transfer 3", "replica 3 does not vote"),
+        ("promote 1", "replica 1 votes already"),
+        ("remove 1", "the last one that votes"),
+        (&format!("move 3 {}", cluster.peer(3)), "replica 3 is a member"),
+        (&format!("add 2 {}", cluster.peer(3)), "never given again"),
+        (&format!("add 4 {}", other.peer(4)), "already belongs to a cluster"),
+    ] {
+        let line = format!("cluster {words} --timeout 10m");
+        let ended = timeout(Duration::from_secs(60), cluster.as_admin(1, &line)).await;
+        ended.expect(words).exits(1, &[reason]);
+    }
 }
 
 #[tokio::test]
