@@ -25,10 +25,13 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a member may take to answer before an operator is told that it is gone.
 const LAST_PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// What a removed replica logs, once in each run.
+const REMOVED: &str = "this replica was removed from the cluster: it only sends callers to the others, and can be stopped";
+
 /// Bootstraps or joins a cluster if this replica is empty, and then watches whether the replica is removed.
 pub(crate) async fn run(core: Arc<Core>) {
     if core.status.borrow().removed {
-        return;
+        return tracing::warn!("{REMOVED}");
     }
     match get_data(&core).await {
         Ok(()) if core.status.borrow().removed => {}
@@ -226,16 +229,18 @@ pub(crate) fn was_removed_by(core: &Core, membership_index: Index) -> bool {
     status.removed || was_member
 }
 
-/// Records on disk and in the status that this replica was removed.
+/// Records on disk and in the status that this replica was removed. Several tasks may learn of it at once.
 pub(crate) async fn set_removed(core: &Core, membership_index: Index) {
-    tracing::warn!(membership_index, "this replica was removed from the cluster");
     if let Err(error) = core.store.identity.set_removed().await {
         let why = format!("cannot write that this replica was removed: {error}");
         core.stop_for(StopReason::CannotGoOn(why));
     }
-    core.status.send_modify(|status| {
-        status.removed = true;
+    let is_news = core.status.send_if_modified(|status| {
         status.role = Role::Removed;
         status.waiting_for = None;
+        !std::mem::replace(&mut status.removed, true)
     });
+    if is_news {
+        tracing::warn!(membership_index, "{REMOVED}");
+    }
 }

@@ -148,8 +148,11 @@ impl StatusUpdater {
         found
     }
 
-    /// Logs what has changed since the last call.
+    /// Logs what has changed since the last call. A removed replica is no longer told about the cluster, so it logs nothing.
     fn log_changes(&mut self, status: &Status) {
+        if status.removed {
+            return;
+        }
         let (term, leader) = (status.term, status.leader);
         if self.leadership.replace((term, leader)) != Some((term, leader)) {
             match leader {

@@ -116,6 +116,16 @@ async fn a_lost_replica_is_replaced_and_a_removed_one_says_so() {
             let said = cluster.answers(removed, path, 421).await.text();
             assert!(said.contains(&cluster.http(successor).to_string()), "the others: {said}");
         }
+        // It no longer watches the cluster, and so reports no trouble with it.
+        until_seen("it hears no leader", || cluster.status(removed), |of| of.leader.is_none())
+            .await;
+        let metrics = async || Ok::<_, String>(cluster.get(removed, "/metrics").await.text());
+        until_seen("it pings nobody", metrics, |text| !text.contains("round_trip_seconds{")).await;
+        let told = || cluster.log(removed).matches("was removed from").count();
+        until_true("each run logs the removal once", || told() == 1 + usize::from(restarted)).await;
+        let log = cluster.log(removed);
+        let (_, after) = log.split_once("was removed from").expect("just seen");
+        assert!(!after.contains("no leader is") && !after.contains("does not answer"), "{after}");
     }
     client.put_kv("ns", "key", "value", None).await.expect("the two others go on");
     cluster.kill(removed);

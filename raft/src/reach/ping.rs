@@ -21,6 +21,7 @@ const ANSWER_MAX: Duration = Duration::from_secs(3);
 /// At most this many different reasons are logged while a member is silent.
 const REASONS_MAX: usize = 16;
 
+/// Ends when this replica is removed, because the members refuse it from then on.
 pub(crate) async fn ping_members(core: Arc<Core>) {
     let mut ticks = interval(PING_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -30,6 +31,9 @@ pub(crate) async fn ping_members(core: Arc<Core>) {
         let mut members = core.latest_members();
         members.retain(|member| member.id != core.node_id());
         let answers = join_all(members.iter().map(|member| measure(&core, member.id))).await;
+        if core.status.borrow().removed {
+            return core.reachability.note(Vec::new());
+        }
         for (id, why) in silent.news(&answers) {
             match why {
                 Some(why) => tracing::info!(replica = id, why, "a member does not answer"),
