@@ -57,7 +57,8 @@ pub(crate) async fn transfer(
     let mut status = core.status.subscribe();
     let other = |status: &Status| status.leader.filter(|leader| *leader != status.node_id);
     let waited = timeout_at(deadline, status.wait_for(|status| other(status).is_some())).await;
-    let seen = waited.map_err(|_| MemberError::Unknown("it has not taken over in time".into()))?;
+    let late = |_| MemberError::Unknown(format!("replica {to} has not taken over in time"));
+    let seen = waited.map_err(late)?;
     seen.ok().and_then(|status| other(&status)).ok_or(MemberError::Stopped)
 }
 

@@ -16,6 +16,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use crate::compaction::make_snapshot;
 use crate::leadership;
 use crate::machine::{Index, NodeId};
+use crate::peer::dial::DialError;
 use crate::peer::hello::ReplicaInfo;
 use crate::reach::ping::{answering, answers};
 use crate::relocation::peer_at;
@@ -92,10 +93,13 @@ impl RunningReplica {
             return number_used();
         }
         let info = self.core.dialer.probe(&address, PROBE_TIMEOUT).await.or_else(|error| {
-            refused(format!(
-                "replica {id} does not answer at {address}: {error}; it must be running, and \
-                 this must be its port for peers (7876 by default). With TLS, it must trust this cluster: see its log"
-            ))
+            refused(match error {
+                DialError::Refused { .. } => error.to_string(),
+                DialError::Io(_) => format!(
+                    "replica {id} does not answer at {address}: {error}; it must be running, and \
+                     this must be its port for peers (7876 by default). With TLS, it must trust this cluster: see its log"
+                ),
+            })
         })?;
         if info.id != id {
             return refused(format!("replica {} answers at {address}, not {id}", info.id));
@@ -304,12 +308,13 @@ impl RunningReplica {
         latest.await.ok_or(MemberError::Stopped)
     }
 
+    /// A leader that has removed itself leads for a moment longer, but would never learn what has become of a request.
     fn check_leads(&self) -> Result<(), MemberError> {
-        let status = self.core.status.borrow();
-        if status.leader == Some(status.node_id) {
+        let (this, leader) = (self.core.node_id(), self.core.status.borrow().leader);
+        if leader == Some(this) && self.core.latest_members().iter().any(|one| one.id == this) {
             return Ok(());
         }
-        Err(MemberError::NotLeader { leader: status.leader })
+        Err(MemberError::NotLeader { leader: leader.filter(|leader| *leader != this) })
     }
 
     /// Waits until a replica lags at most `LAG_MAX` entries. A new leader must first learn that replica's progress.

@@ -243,6 +243,8 @@ async fn the_leader_itself_can_be_removed_and_nobody_gets_its_number() {
     let (cluster, mut nodes) = Cluster::of([1, 2, 3]).started().await;
     let lead = take_leader(&mut nodes).await;
     lead.replica.remove(lead.id(), soon()).await.expect("remove");
+    let transferred = lead.replica.transfer(nodes[0].id(), soon()).await;
+    std::assert_matches!(transferred, Err(MemberError::NotLeader { .. }));
     propose(&nodes, "after").await;
     lead.until("it knows", |status| status.removed && status.role == Role::Removed).await;
     assert!(lead.replica.read_index(soon(), None).await.is_err());
