@@ -23,8 +23,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
 use http_body_util::Full;
 use hyper::Request as HttpRequest;
 use hyper::header::{self, HeaderValue};
@@ -121,7 +121,9 @@ impl Shared {
                 if let Some(endpoint) = next {
                     tried.push(endpoint.number);
                     let until = self.attempt_deadline(request, silent_rounds, now, deadline);
-                    in_flight.push(self.attempt(request, endpoint, until));
+                    let (number, attempt) =
+                        (endpoint.number, self.attempt(request, endpoint, until));
+                    in_flight.push(attempt.map(move |verdict| (number, verdict)));
                     let hedge = request.kind == RequestKind::Read && request.wait.is_zero();
                     launch_at = if hedge { now + self.options.hedge_after } else { never };
                 } else if in_flight.is_empty() {
@@ -145,15 +147,15 @@ impl Shared {
             }
             tokio::select! {
                 biased;
-                Some(verdict) = in_flight.next(), if !in_flight.is_empty() => match verdict {
+                Some((number, verdict)) = in_flight.next(), if !in_flight.is_empty() => match verdict {
                     Verdict::Done(raw) => return Ok(raw),
                     Verdict::Stop(error) => return Err(failures.stopped(error)),
                     Verdict::Retry { cause, maybe_done, pause: asked } => {
                         was_silent |= matches!(cause, Cause::NoAnswer(_));
                         was_refused |= matches!(cause, Cause::Refused { .. });
                         match Instant::now() < deadline {
-                            true => failures.add(cause, maybe_done),
-                            false => failures.add_cut_short(cause, maybe_done),
+                            true => failures.add(number, cause, maybe_done),
+                            false => failures.add_cut_short(number, cause, maybe_done),
                         }
                         if maybe_done && request.kind == RequestKind::Once {
                             self.replicas.lock().prefer_untried(Instant::now(), &tried);

@@ -128,6 +128,9 @@ async fn a_lost_replica_is_replaced_and_a_removed_one_says_so() {
         assert!(!after.contains("no leader is") && !after.contains("does not answer"), "{after}");
     }
     client.put_kv("ns", "key", "value", None).await.expect("the two others go on");
+    let transfer = format!("cluster transfer {successor}");
+    cluster.as_admin(removed, &transfer).await.exits(1, &["401", "was removed", "use a member's"]);
     cluster.kill(removed);
+    cluster.as_admin(removed, &transfer).await.exits(1, &["401", "start it, or use another one's"]);
     on_replica(&cluster, removed, "force-new-cluster").await.exits(1, &["replica was removed"]);
 }

@@ -11,6 +11,12 @@ use crate::types::Conflict;
 pub(super) struct Failures {
     /// The best explanation so far.
     cause: Cause,
+    /// The number of the replica that `cause` is about.
+    replica: Option<usize>,
+    /// Why that replica has not answered its latest attempt.
+    silent_since: Option<String>,
+    /// A replica that has said that it was removed from the cluster.
+    removed: Option<String>,
     /// The last attempt after which the request may have been executed.
     unknown: Option<Cause>,
     /// The reason of the last attempt that got no answer.
@@ -21,27 +27,44 @@ impl Failures {
     /// No attempt has been made yet.
     pub(super) fn new() -> Self {
         let cause = Cause::Unreachable("the call's deadline is zero".to_owned());
-        Self { cause, unknown: None, silence: None }
+        Self {
+            cause,
+            replica: None,
+            silent_since: None,
+            removed: None,
+            unknown: None,
+            silence: None,
+        }
     }
 
-    /// Adds a failed attempt. `maybe_done` says whether it was a write that may have been executed.
-    pub(super) fn add(&mut self, cause: Cause, maybe_done: bool) {
+    /// Adds a failed attempt at this replica. `maybe_done` says whether it was a write that may have been executed.
+    pub(super) fn add(&mut self, replica: usize, cause: Cause, maybe_done: bool) {
+        if self.replica == Some(replica) {
+            self.silent_since = silence_of(&cause);
+        }
+        self.weigh(replica, cause, maybe_done);
+    }
+
+    fn weigh(&mut self, replica: usize, cause: Cause, maybe_done: bool) {
         if maybe_done {
             self.unknown = Some(cause.clone());
         }
-        if let Cause::Unreachable(why) | Cause::NoAnswer(why) = &cause {
-            self.silence = Some(why.clone());
+        self.silence = silence_of(&cause).or(self.silence.take());
+        if let Cause::Refused { problem, replica, .. } = &cause
+            && problem.reason.as_deref() == Some("removed")
+        {
+            self.removed = Some(replica.clone());
         }
         if weight(&cause) >= weight(&self.cause) {
-            self.cause = cause;
+            (self.cause, self.replica, self.silent_since) = (cause, Some(replica), None);
         }
     }
 
     /// Adds an attempt that the call's deadline has cut short. If it was not even sent, an earlier one explains more: its
     /// replica may have refused the connection, or shown a certificate that has expired.
-    pub(super) fn add_cut_short(&mut self, cause: Cause, maybe_done: bool) {
+    pub(super) fn add_cut_short(&mut self, replica: usize, cause: Cause, maybe_done: bool) {
         if self.silence.is_none() || !matches!(cause, Cause::Unreachable(_)) {
-            self.add(cause, maybe_done);
+            self.weigh(replica, cause, maybe_done);
         }
     }
 
@@ -53,12 +76,23 @@ impl Failures {
 
     /// The error of a call that ends without an answer.
     pub(super) fn given_up(mut self) -> CallError {
-        if let (true, Some(why), Cause::Refused { problem, .. }) =
-            (self.is_final(), &self.silence, &mut self.cause)
-        {
-            let what = if problem.status == StatusCode::NOT_FOUND { "call" } else { "caller" };
-            let may_be = "may be known to a replica that did not answer";
-            problem.detail.push_str(&format!("; the {what} {may_be} ({why})"));
+        if let Cause::Refused { problem, .. } = &mut self.cause {
+            let remark = match (problem.status, &self.removed, &self.silence, &self.silent_since) {
+                (401, Some(removed), ..) => format!(
+                    "; {removed} was removed from the cluster: if the token is that replica's, use a member's"
+                ),
+                (401, _, Some(why), _) => format!(
+                    "; one replica did not answer ({why}): if the token is that replica's, start it, or use another one's"
+                ),
+                (404, _, Some(why), _) => {
+                    format!("; one replica did not answer ({why}), and it may run a later release")
+                }
+                (.., Some(why)) => format!(
+                    "; this may be out of date, because that replica has not answered since ({why})"
+                ),
+                _ => String::new(),
+            };
+            problem.detail.push_str(&remark);
         }
         self.unknown.map_or(CallError::Failed(self.cause), CallError::Unknown)
     }
@@ -72,6 +106,12 @@ impl Failures {
     }
 }
 
+/// Why an attempt has got no answer, if it has got none.
+fn silence_of(cause: &Cause) -> Option<String> {
+    let (Cause::Unreachable(why) | Cause::NoAnswer(why)) = cause else { return None };
+    Some(why.clone())
+}
+
 /// How much a cause explains. Of two equal ones the later one counts.
 fn weight(cause: &Cause) -> u8 {
     match cause {
@@ -81,8 +121,8 @@ fn weight(cause: &Cause) -> u8 {
         // The session has switched to the other history. Later causes explain more.
         Cause::Refused { problem, .. } if problem.conflict() == Some(Conflict::OtherHistory) => 0,
         Cause::Refused { problem, .. } => match problem.reason.as_deref() {
-            // It comes from a proxy.
-            None => 2,
+            // It comes from a proxy, or from a replica that knows nothing of the cluster any more.
+            None | Some("removed") => 2,
             // Another replica may have accepted the token, and explain more.
             Some(_) if problem.status == StatusCode::UNAUTHORIZED => 3,
             // The token may be valid only here. A replica that knows the call and accepts the token explains more.
@@ -106,9 +146,10 @@ mod tests {
         Cause::Refused { problem: Box::new(problem), retry_after: None, replica: "r:1".into() }
     }
 
+    /// The error after these attempts, which go to three replicas in turn.
     fn given_up(attempts: &[&Cause]) -> CallError {
         let mut failures = Failures::new();
-        attempts.iter().for_each(|&cause| failures.add(cause.clone(), false));
+        (0..).zip(attempts).for_each(|(turn, &cause)| failures.add(turn % 3, cause.clone(), false));
         failures.given_up()
     }
 
@@ -116,9 +157,9 @@ mod tests {
     fn the_end_of_the_time_does_not_hide_why_earlier_attempts_failed() {
         let [expired, late] = ["expired", "not in time"].map(|why| Cause::Unreachable(why.into()));
         let (mut only, mut last) = (Failures::new(), Failures::new());
-        last.add(expired.clone(), false);
-        only.add_cut_short(late.clone(), false);
-        last.add_cut_short(late.clone(), false);
+        last.add(0, expired.clone(), false);
+        only.add_cut_short(0, late.clone(), false);
+        last.add_cut_short(0, late.clone(), false);
         assert_eq!(only.given_up(), CallError::Failed(late));
         assert_eq!(last.given_up(), CallError::Failed(expired));
     }
@@ -131,7 +172,7 @@ mod tests {
         let last = refused(503, "refused");
         let other = refused(409, "other-history");
         for (attempts, told) in [
-            (vec![&quorum, &dead, &mute, &dead], &quorum),
+            (vec![&quorum, &dead, &mute], &quorum),
             (vec![&last, &leader, &dead], &last),
             (vec![&leader, &quorum], &quorum),
             (vec![&mute, &dead], &mute),
@@ -151,5 +192,20 @@ mod tests {
             assert!(error.to_string().contains("did not answer (dead)"), "{error}");
         }
         assert_eq!(given_up(&[&token]), CallError::Failed(token));
+    }
+
+    #[test]
+    fn a_refusal_says_so_if_its_replica_has_become_silent() {
+        let (early, token) = (refused(503, "refused"), refused(401, "unauthorized"));
+        let (dead, back) = (Cause::Unreachable("dead".into()), refused(503, "no-leader"));
+        let error = given_up(&[&early, &token, &token, &dead, &token]).to_string();
+        assert!(error.contains("(refused)") && error.contains("answered since (dead)"), "{error}");
+        let restarted = [&early, &token, &token, &dead, &token, &token, &back];
+        assert_eq!(given_up(&restarted), CallError::Failed(early.clone()));
+
+        let mut failures = Failures::new();
+        failures.add(0, early.clone(), false);
+        failures.add_cut_short(0, Cause::NoAnswer("the deadline has come".into()), false);
+        assert_eq!(failures.given_up(), CallError::Failed(early));
     }
 }
