@@ -148,8 +148,17 @@ impl NameService {
         request: Request,
         deadline: Instant,
     ) -> Reply {
+        let (is_named, operation) = (caller.is_some(), operation_of(&request));
         let caller = self.judge(caller, &request)?;
-        planted::execute(self, &caller, request, deadline).await
+        let answer = planted::execute(self, &caller, request, deadline).await?;
+        match operation {
+            Some(operation) if is_named => log_change(&caller, &operation),
+            Some(operation) => {
+                tracing::info!(operation, "the cluster was changed at a replica's request")
+            }
+            None => {}
+        }
+        Ok(answer)
     }
 
     /// Decides by this replica's tables whether a request is executed, and in whose name.
@@ -195,7 +204,6 @@ impl NameService {
     ) -> Reply {
         let write = |command| self.proposals.write(caller, command, None, deadline);
         let written = |index: Index| Answer::Written(Written { index, changed: 1 });
-        let operation = operation_of(&request);
         let answer = match request {
             Request::Register(register) => {
                 let is_callable = self.callable_host(&register).is_some();
@@ -310,11 +318,6 @@ impl NameService {
                 return Err(Unavailable::Refused("the call names its caller twice".into()).into());
             }
         };
-        if let Some(operation) = operation {
-            let Caller { identity, role, address, call } = caller;
-            let from = address.map(tracing::field::display);
-            tracing::info!(by = %identity, %role, from, %call, operation, "the cluster was changed");
-        }
         Ok(answer)
     }
 
@@ -338,9 +341,15 @@ impl NameService {
     }
 }
 
+/// Logs who has changed the cluster.
+pub(super) fn log_change(Caller { identity, role, address, call }: &Caller, operation: &str) {
+    let from = address.map(tracing::field::display);
+    tracing::info!(by = %identity, %role, from, %call, operation, "the cluster was changed");
+}
+
 /// Describes a request for the server's log. Returns `Some` only for changes of the cluster whose caller no Raft entry
 /// records.
-fn operation_of(request: &Request) -> Option<String> {
+pub(super) fn operation_of(request: &Request) -> Option<String> {
     Some(match request {
         Request::AddMember { id, peer } => format!("add replica {id} at {peer}"),
         Request::PromoteMember(id) => format!("promote replica {id}"),

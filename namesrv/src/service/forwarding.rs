@@ -15,6 +15,7 @@ use signpost_raft::replica::CallHandler;
 use tokio::time::Instant;
 
 use super::NameService;
+use super::calls::{log_change, operation_of};
 use super::request::{Answer, Request};
 use crate::access::{ACCESS_VERSION, Caller};
 use crate::answers::milliseconds;
@@ -47,7 +48,14 @@ impl NameService {
                 self.execute_here(caller.cloned(), request, deadline).await
             }
             Some(leader) => {
-                self.forward(leader, self.attach_caller(caller, request), deadline).await
+                let request = self.attach_caller(caller, request);
+                // This is `None` if the caller is attached. Otherwise only this replica knows who makes the change.
+                let change = caller.zip(operation_of(&request));
+                let reply = self.forward(leader, request, deadline).await;
+                if let (Ok(_), Some((caller, operation))) = (&reply, change) {
+                    log_change(caller, &operation);
+                }
+                reply
             }
             None => Err(Unavailable::NoLeader.into()),
         };

@@ -317,3 +317,15 @@ async fn calls_without_a_caller_are_refused_once_the_rules_are_enforced() {
     let moved = Request::AddMember { id: 2, peer: "moved-2:7876".into() };
     pair.call(moved).await.expect("a replica tells its own address");
 }
+
+#[tokio::test(start_paused = true)]
+async fn one_replica_logs_who_has_changed_the_members_before_and_after_the_upgrade() {
+    for (pair, lines) in [(Pair::new(), 2), (Pair::secured().await, 1)] {
+        let (log, _guard) = signpost_testkit::logs::listen();
+        let operator = pair.follower.by_operator();
+        operator.add_member(4, "peer-4:7876".into(), pair.leader.deadline()).await.expect("added");
+        let (changed, named) =
+            (log.lines("the cluster was changed"), log.lines("by=the operator of"));
+        assert_eq!((changed.len(), named.len()), (lines, 1), "{changed:?}");
+    }
+}
