@@ -9,7 +9,7 @@ use signpost_options::parse_host_port;
 
 pub(crate) use self::status::status;
 use super::target::Target;
-use crate::failure::{Failure, OK};
+use crate::failure::{Failure, OK, UNKNOWN};
 use crate::output::{self, Format, Table, cell};
 
 /// Shows and operates the name cluster
@@ -75,6 +75,15 @@ enum ClusterAction {
 }
 
 pub(crate) async fn run(options: &ClusterArgs, format: Format) -> Result<u8, Failure> {
+    act(options, format).await.map_err(|failure| match failure.code {
+        UNKNOWN => {
+            failure.with_line("`signpost cluster status` and `members` show the present state")
+        }
+        _ => failure,
+    })
+}
+
+async fn act(options: &ClusterArgs, format: Format) -> Result<u8, Failure> {
     let ClusterArgs { target, action } = options;
     let said = |written, what| output::written(format, written, what);
     match action {
@@ -85,18 +94,20 @@ pub(crate) async fn run(options: &ClusterArgs, format: Format) -> Result<u8, Fai
         }
         ClusterAction::Add { id, peer } => {
             let client = target.admin_client()?;
-            if is_member(&client, *id).await? {
-                return Err(Failure::failed(format!(
-                    "replica {id} is a member already. `promote {id}` gives a learner a vote; if it has another address now: `move {id} {peer}`"
-                )));
+            if let Some(Member { role, peer: known, .. }) = member(&client, *id).await? {
+                let mut why = format!("replica {id} is a member already, a {role} at {known}");
+                if known != *peer {
+                    why.push_str(&format!("; if it has moved: `move {id} {peer}`"));
+                }
+                return Err(Failure::failed(why));
             }
             let written = client.add_member(*id, peer).await?.value;
-            let what = format!("replica {id} is a learner; give it a vote with `promote {id}`");
+            let what = format!("replica {id} is a learner (`promote {id}` gives it a vote)");
             said(written, what)?;
         }
         ClusterAction::Move { id, peer } => {
             let client = target.admin_client()?;
-            if !is_member(&client, *id).await? {
+            if member(&client, *id).await?.is_none() {
                 let why = format!("replica {id} is no member; a new one comes in by `add`");
                 return Err(Failure::failed(why));
             }
@@ -142,8 +153,8 @@ pub(crate) async fn run(options: &ClusterArgs, format: Format) -> Result<u8, Fai
     Ok(OK)
 }
 
-async fn is_member(client: &Client, id: u64) -> Result<bool, Failure> {
-    Ok(members(client).await?.iter().any(|member| member.id == id))
+async fn member(client: &Client, id: u64) -> Result<Option<Member>, Failure> {
+    Ok(members(client).await?.into_iter().find(|member| member.id == id))
 }
 
 async fn members(client: &Client) -> Result<Vec<Member>, Failure> {

@@ -96,6 +96,14 @@ impl ReplicaReport {
 }
 
 impl ClusterReport {
+    /// The number of the member at this HTTP address, according to the replica that has applied the most.
+    fn member_at(&self, http: &str) -> Option<u64> {
+        let statuses = self.replicas.iter().filter_map(ReplicaReport::status);
+        let members = &statuses.max_by_key(|status| status.applied)?.members;
+        // A replacement may have been given the address of a member that is not removed yet.
+        members.iter().filter(|member| member.http == http).exactly_one().ok().map(|only| only.id)
+    }
+
     /// The HTTP addresses of the replicas that say that they lead.
     fn leaders(&self) -> Vec<String> {
         let leads = |one: &&ReplicaReport| one.status().is_some_and(|said| said.role == "leader");
@@ -148,7 +156,7 @@ fn report_table(report: &ClusterReport) -> String {
             }
             ReplicaAnswer::Error(error) => {
                 let role = if replica.refuses_access() { "no-access" } else { "unreachable" };
-                table.row([&"", &role, &"", &"", &"", &"", http]);
+                table.row([&cell(report.member_at(http)), &role, &"", &"", &"", &"", http]);
                 notes.push_str(&format!("{http}: {error}\n"));
             }
         }
@@ -259,6 +267,7 @@ mod tests {
         assert_eq!(report.replicas.len(), 2);
         let shown = report_table(&report);
         assert_eq!(shown.lines().count(), 5, "headers, one up, one down, two notes:\n{shown}");
+        assert!(shown.contains("\n2   unreachable"), "`remove` needs its number:\n{shown}");
         assert!(shown.contains("only 1 of 2 voters answered, too few for a quorum"), "{shown}");
         let json = serde_json::to_value(&report).expect("JSON");
         assert_eq!(json["replicas"][0]["status"]["nodeId"], 1);

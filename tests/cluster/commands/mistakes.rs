@@ -74,6 +74,7 @@ async fn a_change_of_members_that_can_never_succeed_is_not_repeated() {
         ("transfer 3", "replica 3 does not vote"),
         ("promote 1", "replica 1 votes already"),
         ("remove 1", "the last one that votes"),
+        (&format!("add 3 {}", cluster.peer(3)), "a member already, a learner at"),
         (&format!("move 3 {}", cluster.peer(3)), "replica 3 is a member"),
         (&format!("add 2 {}", cluster.peer(3)), "never given again"),
         (&format!("add 4 {}", other.peer(4)), "already belongs to a cluster"),
