@@ -162,7 +162,7 @@ async fn run_round(core: &Core) -> Result<Round, ReadError> {
     let started = Instant::now();
     let deadline = started + core.round_timeout();
     let (leader, peer) = core.leader().ok_or(ReadError::NoLeader)?;
-    let confirmed = |index, term| Round { index, term, leader, started, ended: Instant::now() };
+    let confirmed = |index, term| Round { index, term, leader, started };
     if leader == core.node_id() {
         let (index, term) = confirmed_by_heartbeats(core, deadline).await?;
         return Ok(confirmed(index, term));

@@ -299,7 +299,7 @@ impl FakeLog {
         let status = self.status.borrow();
         let leader = status.leader.ok_or(ReadError::NoLeader)?;
         let index = self.last_index();
-        Ok(Round { index, term: status.term, leader, started, ended: Instant::now() })
+        Ok(Round { index, term: status.term, leader, started })
     }
 
     /// A change of the membership is an entry in the log.

@@ -20,7 +20,7 @@ impl Lessor {
         let (status, now) = (self.log.status(), Instant::now());
         if planted(Bug::DeposedLeaderAcknowledges) && status.role == Role::Leader {
             let (term, leader) = (status.term, self.node_id);
-            let assumed = Round { index: 0, term, leader, started: now, ended: now };
+            let assumed = Round { index: 0, term, leader, started: now };
             if let Ok(RenewalOutcome::Renewed(renewed)) = self.renew(&assumed, heartbeat) {
                 return Ok(renewed);
             }

@@ -25,9 +25,7 @@ pub(super) fn read_index<'a>(
         let (status, now) = (replica.status(), Instant::now());
         if status.role == Role::Leader && status.caught_up {
             let (term, leader) = (status.term, status.node_id);
-            return Box::pin(async move {
-                Ok(Round { index: 0, term, leader, started: now, ended: now })
-            });
+            return Box::pin(async move { Ok(Round { index: 0, term, leader, started: now }) });
         }
     }
     let early = if planted(Bug::ReadWithoutWaiting) { Some(&*EVERY_INDEX) } else { early };

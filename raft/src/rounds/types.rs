@@ -17,8 +17,6 @@ pub struct Round {
     pub leader: NodeId,
     /// When this replica began the round.
     pub started: Instant,
-    /// When this replica learned that a quorum has confirmed it.
-    pub ended: Instant,
 }
 
 /// Why there is no confirmed round. Nothing was read.
