@@ -115,6 +115,7 @@ impl Assembly {
         observer.set(Arc::downgrade(&service)).expect("an assembly is started once");
         // The service was not told of tables that were published before the line above.
         service.access.refresh();
+        service.lessor.grant_initial_leases();
         service.spawn_tasks();
         service
     }

@@ -3,6 +3,7 @@
 //! are pure: `now` is an argument.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use derive_more::Display;
 use tokio::time::Instant;
@@ -89,8 +90,19 @@ impl Brake {
     }
 
     /// Records that a broker was removed. It counts as missing only if `is_expiry` is true.
-    pub(super) fn removed(&mut self, lease: EndedLease, is_expiry: bool, now: Instant) {
-        self.removed.insert(lease.key, RecentRemoval { until: now + lease.ttl, is_expiry });
+    ///
+    /// The removal may be up to `lag` old. If that is more than the ttl, it is ignored. Otherwise a replica that catches up
+    /// would take the removals of hours for a mass expiry.
+    pub(super) fn removed(
+        &mut self,
+        lease: EndedLease,
+        is_expiry: bool,
+        lag: Duration,
+        now: Instant,
+    ) {
+        if lag <= lease.ttl {
+            self.removed.insert(lease.key, RecentRemoval { until: now + lease.ttl, is_expiry });
+        }
     }
 
     /// Records that a broker has registered, so that its earlier removal no longer counts.

@@ -65,7 +65,7 @@ impl Lessor {
         // Heartbeats write nothing, so most scans find the same tables as the previous one.
         let view = self.published.load();
         if state.reconciled_index.replace(view.applied) != Some(view.applied) {
-            state.reconcile(&view.tables, now);
+            state.reconcile(&view.tables, Duration::ZERO, now);
         }
         // A registration or patch counts as a heartbeat, but a command with many topics can delay it. While such a command
         // is applied, a broker is not overdue if its own write waits at this leader, or if that command changes its row.

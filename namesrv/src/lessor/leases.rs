@@ -34,8 +34,7 @@ enum LeaseState {
     /// Its expiry is being proposed, and the outcome is not known yet.
     Expiring,
     /// This replica has lost its leadership or its quorum, so the outcome of the proposed expiry is unknown. After the
-    /// next round it is known: either the tables show the expiry, or it is not in the new leader's log and will never
-    /// be applied.
+    /// next round it is known: either the tables show the expiry, or it will never be applied.
     ExpiryUnknown { since: Instant },
 }
 

@@ -124,7 +124,7 @@ impl Lessor {
 
     /// Renews the leases of stock brokers, for repeated registrations (103), heartbeats (904) and queries of the data
     /// version (322). One round confirms all of these renewals. The answers are in the order of the renewals.
-    /// They say which registrations must be compared anew.
+    /// Each says whether the replica must send the whole registration, so that the leader can compare it again.
     ///
     /// # Errors
     /// No quorum answered in time. No lease was renewed.
@@ -258,7 +258,7 @@ impl Lessor {
                 if state.brake.rearm() {
                     self.alarms.clear(MASS_EXPIRY);
                 }
-                state.reconcile(&view.tables, now);
+                state.reconcile(&view.tables, Duration::ZERO, now);
                 for (key, epoch) in state.pending.keys() {
                     state.leases.mark_expiring(key, *epoch, None);
                 }
@@ -285,7 +285,15 @@ impl Lessor {
         if changes.registrations.is_empty() && !changes.everything {
             return;
         }
-        self.state.lock().observe(changes, tables, Instant::now());
+        // At the last confirmed round these changes were not committed yet. Up to one interval between rounds is no lag.
+        let lag = self.rounds.quorum_age().unwrap_or(Duration::MAX).saturating_sub(ROUND_INTERVAL);
+        self.state.lock().observe(changes, tables, lag, Instant::now());
+    }
+
+    /// Gives a lease to each registration that was published before [`Self::observe`] was first called.
+    pub(crate) fn grant_initial_leases(&self) {
+        let mut state = self.state.lock();
+        state.reconcile(&self.published.load().tables, Duration::MAX, Instant::now());
     }
 
     /// The time between two rounds of the leader: [`ROUND_INTERVAL`], but at most 1/8 of the shortest ttl.

@@ -2,6 +2,7 @@
 //! argument.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use signpost_raft::machine::Index;
 use tokio::sync::watch;
@@ -39,10 +40,17 @@ impl LessorState {
         }
     }
 
-    /// Grants and ends leases as the `changes` say. `tables` already show all of these changes.
-    pub(super) fn observe(&mut self, changes: &Changes, tables: &RouteTables, now: Instant) {
+    /// Grants and ends leases as the `changes` say. `tables` already show all of these changes. The changes may have been
+    /// committed up to `lag` before `now`.
+    pub(super) fn observe(
+        &mut self,
+        changes: &Changes,
+        tables: &RouteTables,
+        lag: Duration,
+        now: Instant,
+    ) {
         if changes.everything {
-            self.reconcile(tables, now);
+            self.reconcile(tables, lag, now);
         }
         for change in &changes.registrations {
             match change.what {
@@ -63,7 +71,7 @@ impl LessorState {
                 | RegistrationEvent::Expired(_) => {
                     let is_expiry = matches!(change.what, RegistrationEvent::Expired(_));
                     match self.leases.end(&change.key, change.epoch) {
-                        Some(ended) => self.brake.removed(ended, is_expiry, now),
+                        Some(ended) => self.brake.removed(ended, is_expiry, lag, now),
                         // A scan may have seen the new tables first, and ended the lease without knowing the cause.
                         None => self.brake.correct_cause(&change.key, is_expiry),
                     }
@@ -73,12 +81,12 @@ impl LessorState {
     }
 
     /// Makes leases and brake agree with the tables, without a list of changes.
-    pub(super) fn reconcile(&mut self, tables: &RouteTables, now: Instant) {
+    pub(super) fn reconcile(&mut self, tables: &RouteTables, lag: Duration, now: Instant) {
         let alive =
             tables.registrations().map(|live| (&*live.key, live.epoch, ttl_of(live.lease_ttl_ms)));
         for ended in self.leases.reconcile(alive, now) {
             // The cause of the removal is not known here, so it counts as an expiry.
-            self.brake.removed(ended, true, now);
+            self.brake.removed(ended, true, lag, now);
         }
         self.brake.forget_returned(|key| tables.registration(key).is_some());
     }
@@ -124,7 +132,7 @@ mod tests {
 
         fn publish(&mut self) {
             let changes = self.tables.take_changes();
-            self.state.observe(&changes, &self.tables, Instant::now());
+            self.state.observe(&changes, &self.tables, Duration::ZERO, Instant::now());
         }
 
         /// The brake's numbers of missing and of recently registered brokers.
@@ -151,7 +159,7 @@ mod tests {
         assert_eq!(replica.counts(), (1, 1));
         replica.register(3);
         let snapshot = Changes { everything: true, ..Changes::default() };
-        replica.state.observe(&snapshot, &replica.tables, Instant::now());
+        replica.state.observe(&snapshot, &replica.tables, Duration::ZERO, Instant::now());
         assert_eq!(replica.counts(), (0, 1));
     }
 
@@ -159,7 +167,7 @@ mod tests {
     fn an_unregistration_that_a_scan_sees_first_does_not_count_as_an_expiry() {
         let mut replica = Replica::new();
         replica.tables.apply(2, unregistration(master("a")));
-        replica.state.reconcile(&replica.tables, Instant::now());
+        replica.state.reconcile(&replica.tables, Duration::ZERO, Instant::now());
         replica.publish();
         assert_eq!(replica.counts(), (0, 1));
     }

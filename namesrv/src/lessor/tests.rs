@@ -262,6 +262,35 @@ async fn a_registration_that_was_there_before_the_leader_started_has_a_lease_too
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_new_leader_counts_the_expiries_that_it_saw_since_its_start_unless_it_was_cut_off() {
+    for (was_cut_off, is_snapshot) in [(false, false), (true, false), (true, true)] {
+        let names = Vec::from_iter((0..10).map(|number| format!("b{number}")));
+        let register = |name: &String| RouteCommand::Register(registration(name, 1, &["TopicA"]));
+        let start = |id| {
+            FakeLog::lead_with(NodeConfig::new(id, "test"), names.iter().map(register).collect())
+        };
+        let (log, service) = start(1);
+        log.begin_term(2, 2);
+        sleep(SCAN).await;
+        if was_cut_off {
+            log.set_rounds(Rounds::Hold);
+            sleep(10 * TTL).await;
+        }
+        let expiring = if is_snapshot { start(2).0 } else { log.clone() };
+        for (epoch, name) in (2..).zip(&names[..6]) {
+            assert_eq!(expiring.apply(expiry(master(name), epoch)).outcome, RouteOutcome::Expired);
+        }
+        if is_snapshot {
+            log.install_snapshot_of(&expiring);
+        }
+        log.set_rounds(Rounds::Confirm);
+        log.begin_term(3, 1);
+        sleep(Duration::from_secs(10)).await;
+        assert_eq!(service.counters().brake_holds, !was_cut_off, "{was_cut_off} {is_snapshot}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_scan_without_a_round_breaks_the_succession() {
     let scene = Scene::new();
     sleep(Duration::from_secs(2)).await;

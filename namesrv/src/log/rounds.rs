@@ -142,12 +142,15 @@ impl ReadRounds {
         })
     }
 
+    /// See [`Freshness::quorum_age`].
+    pub(crate) fn quorum_age(&self) -> Option<Duration> {
+        let ns = self.latest_ns.load(Ordering::Relaxed).checked_sub(1)?;
+        Some((self.origin + Duration::from_nanos(ns)).elapsed())
+    }
+
     /// How fresh an answer read at `index` is.
     pub(crate) fn freshness(&self, index: Index) -> Freshness {
-        let latest_ns = self.latest_ns.load(Ordering::Relaxed);
-        let quorum_age = latest_ns.checked_sub(1).map(|ns| {
-            Instant::now().saturating_duration_since(self.origin + Duration::from_nanos(ns))
-        });
+        let quorum_age = self.quorum_age();
         let status = self.status.borrow();
         Freshness {
             index,

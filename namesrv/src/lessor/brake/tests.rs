@@ -31,7 +31,7 @@ impl BrakeScene {
     fn remove(&mut self, brokers: Range<usize>, is_expiry: bool) {
         for number in brokers {
             let ended = self.leases.end(&key(number), 1).expect("it has a lease");
-            self.brake.removed(ended, is_expiry, self.now);
+            self.brake.removed(ended, is_expiry, Duration::ZERO, self.now);
         }
     }
 
