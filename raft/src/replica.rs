@@ -184,6 +184,7 @@ fn start(
             reachability: Reachability::default(),
             refusals: RefusalLog::default(),
             membership_lock: Mutex::new(()),
+            append_lock: Mutex::new(()),
             next_batch,
             next_round,
             call_handler: OnceLock::new(),

@@ -48,6 +48,8 @@ pub(crate) struct Core {
     pub(crate) refusals: RefusalLog,
     /// This lock allows one membership change at a time, so that its checks still hold when it is made.
     pub(crate) membership_lock: Mutex<()>,
+    /// This lock allows one write of a leader's data at a time: an append with entries, or a chunk of a snapshot.
+    pub(crate) append_lock: Mutex<()>,
     /// Limits the commands that are proposed at the same time.
     pub(crate) proposals: Semaphore,
     pub(crate) next_batch: mpsc::Sender<Proposal>,

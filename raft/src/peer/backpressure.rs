@@ -1,6 +1,9 @@
-//! A follower whose disk or machine does not keep up holds its leader back. Openraft sets no limit to either.
+//! A follower slows its leader down if its disk or its state machine falls behind. Openraft itself limits neither the
+//! unsynced nor the unapplied entries.
 
 use std::time::Duration;
+
+use tokio::sync::MutexGuard;
 
 use crate::codec::RECORD_BYTES_MAX;
 use crate::large;
@@ -13,25 +16,34 @@ const SYNC_TIMEOUTS_MAX: u32 = 4;
 /// Committed entries beyond this size are applied before more are accepted. One entry of any size fits.
 const UNAPPLIED_BYTES_MAX: u64 = RECORD_BYTES_MAX;
 
+/// How long a peer's request may wait for this replica's disk or state machine. The peer has given up by then, and
+/// retries on a new connection. Without a limit, each retry would leave a connection and a request behind.
+pub(super) fn wait_max(core: &Core) -> Duration {
+    core.config.election_timeout_max * SYNC_TIMEOUTS_MAX
+}
+
 /// For how long an entry has waited for the disk, if the disk hangs.
 ///
-/// Such a follower must not confirm its leader. Otherwise a leader whose followers all hang would go on accepting
+/// Such a follower must not acknowledge heartbeats. Otherwise a leader whose followers all hang would go on accepting
 /// writes that cannot be committed, and would report a quorum while its log grows.
 pub(super) fn disk_hangs(core: &Core) -> Option<Duration> {
-    let mut allowed = core.config.election_timeout_max * SYNC_TIMEOUTS_MAX;
-    // A large entry that is sent again and again stays in flight, so this time has a limit too.
+    let mut allowed = wait_max(core);
+    // A large entry gets extra time. That time is fixed, because each resend renews `are_in_flight`.
     if core.store.log.large_entries().are_in_flight() {
         allowed += large::time_for(RECORD_BYTES_MAX as usize);
     }
     Some(core.store.log.sync_delay()).filter(|waited| *waited > allowed)
 }
 
-/// Waits until the machine is at most [`UNAPPLIED_BYTES_MAX`] behind the committed entries.
+/// Waits until this replica can accept more entries: openraft has answered the previous append, and the state machine is at
+/// most [`UNAPPLIED_BYTES_MAX`] behind the committed entries. The caller holds the lock until its append is answered.
 ///
-/// Openraft reads up to 1,024 committed entries into memory ahead of the machine, whatever their size.
-pub(super) async fn wait_for_machine(core: &Core) {
+/// Whatever their size, openraft queues appends, and reads up to 1,024 committed entries ahead of the state machine.
+pub(super) async fn wait_for_room(core: &Core) -> MutexGuard<'_, ()> {
+    let lock = core.append_lock.lock().await;
     let unapplied_bytes = |applied| core.store.log.committed_bytes_after(index_of(applied));
     let mut progress = core.raft.watch_apply_progress();
     // This fails only when openraft has stopped, which the append then reports.
     progress.wait_until(|applied| unapplied_bytes(*applied) <= UNAPPLIED_BYTES_MAX).await.ok();
+    lock
 }

@@ -37,6 +37,7 @@ use super::refusals::RefusalLog;
 use super::version::ProcessId;
 use super::{backpressure, snapshots, unexpected_request};
 use crate::blocking::{LARGE_BYTES, poll_blocking_if};
+use crate::contact::LeaderConnection;
 use crate::large;
 use crate::machine::{Index, NodeId};
 use crate::shared::Core;
@@ -45,6 +46,9 @@ use crate::types::{Entry, EntryPayload, Peer, TypeConfig, Vote, VoteRequest, Vot
 
 /// A connection that has been unused for longer is not taken over.
 const UNUSED_MAX: Duration = Duration::from_secs(2);
+
+/// An append that has timed out is sent again unchanged, until this many of the shortest timeouts have passed.
+const RESEND_TIMEOUTS: u32 = 4;
 
 type RpcError = RPCError<TypeConfig>;
 type RpcResult<T> = Result<T, RpcError>;
@@ -257,8 +261,18 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         };
         let (previous, last) = (rpc.prev_log_id, rpc.last_log_id());
         let request = PeerRequest::Append(rpc);
-        let call = self.call(RPCTypes::AppendEntries, &request, within);
-        let result = match poll_blocking_if(bytes >= LARGE_BYTES, call).await? {
+        let resend_until = Instant::now() + self.target.silence_max * RESEND_TIMEOUTS;
+        let may_resend = self.target.purpose == Purpose::Log;
+        let response = loop {
+            let call = self.call(RPCTypes::AppendEntries, &request, within);
+            match poll_blocking_if(bytes >= LARGE_BYTES, call).await {
+                // The same append is answered as soon as the follower has synced it. Openraft's retry would add newer
+                // entries, which need another sync, so a slow disk would never be in time while writes go on.
+                Err(RPCError::Timeout(_)) if may_resend && Instant::now() < resend_until => {}
+                response => break response?,
+            }
+        };
+        let result = match response {
             PeerResponse::Append(response) => response.into_result(previous, last),
             _ => None,
         };
@@ -334,56 +348,76 @@ pub(super) async fn serve(
     core: &Core,
 ) -> io::Result<()> {
     let connection = core.contact.connected(process);
-    let raft = &core.raft;
     let mut answered = Ok(());
     loop {
         let Some((id, request)) = frames.receive().await? else { return answered };
-        let response = match request {
-            PeerRequest::Append(append) => {
-                let (vote, is_heartbeat) = (append.vote, append.entries.is_empty());
-                if !is_heartbeat {
-                    backpressure::wait_for_machine(core).await;
-                    core.store.log.large_entries().note(command_bytes(&append));
-                }
-                let appended = raft.append_entries(append).await;
-                // An append from a deposed leader does not count as contact with the leader.
-                if !matches!(appended, Ok(Err(AppendError::HigherVote(_))) | Err(_)) {
-                    connection.heard(vote);
-                }
-                appended.map(|result| {
-                    if result.is_ok()
-                        && is_heartbeat
-                        && let Some(waited) = backpressure::disk_hangs(core)
-                    {
-                        return PeerResponse::Failed(format!(
-                            "no disk sync has ended for {waited:.0?}"
-                        ));
+        let wait_max = backpressure::wait_max(core);
+        let response = match &request {
+            // Only the wait before an append is limited. Once openraft has the entries, giving up would not free them.
+            PeerRequest::Append(append) if !append.entries.is_empty() => {
+                let bytes = command_bytes(append);
+                let wait_max = wait_max + large::time_for_append(bytes);
+                match timeout(wait_max, backpressure::wait_for_room(core)).await {
+                    Ok(_lock) => {
+                        core.store.log.large_entries().note(bytes);
+                        Some(respond(request, &connection, core).await?)
                     }
-                    PeerResponse::Append(result.into())
-                })
+                    Err(_) => None,
+                }
             }
-            PeerRequest::Vote(request) => {
-                let held = core.read_state(|state| *state.vote_ref()).await;
-                raft.vote(request.into_request(held)).await.map(PeerResponse::Vote)
-            }
-            PeerRequest::PreVote(request) => {
-                raft.pre_vote(request.into_request(None)).await.map(PeerResponse::Vote)
-            }
-            PeerRequest::Transfer(transfer) => raft
-                .handle_transfer_leader(transfer)
-                .await
-                .map(PeerResponse::Transfer)
-                .map_err(Into::into),
-            _ => return Err(unexpected_request()),
+            _ => timeout(wait_max, respond(request, &connection, core)).await.ok().transpose()?,
         };
         if answered.is_err() {
             continue;
         }
-        let response = response.unwrap_or_else(|error| PeerResponse::Failed(error.to_string()));
+        let response = response
+            .unwrap_or_else(|| PeerResponse::Failed("its disk or state machine hangs".into()));
         answered = frames.answer(id, &response).await;
         if answered.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::TimedOut) {
             // The leader is alive, but does not read its answers.
             return answered;
         }
     }
+}
+
+/// Passes a request to openraft, and waits for its response.
+async fn respond(
+    request: PeerRequest,
+    connection: &LeaderConnection<'_>,
+    core: &Core,
+) -> io::Result<PeerResponse> {
+    let raft = &core.raft;
+    let response = match request {
+        PeerRequest::Append(append) => {
+            let (vote, is_heartbeat) = (append.vote, append.entries.is_empty());
+            let appended = raft.append_entries(append).await;
+            // An append from a deposed leader does not count as contact with the leader.
+            if !matches!(appended, Ok(Err(AppendError::HigherVote(_))) | Err(_)) {
+                connection.heard(vote);
+            }
+            if matches!(appended, Ok(Ok(_)))
+                && is_heartbeat
+                && let Some(waited) = backpressure::disk_hangs(core)
+            {
+                return Ok(PeerResponse::Failed(format!(
+                    "no disk sync has ended for {waited:.0?}"
+                )));
+            }
+            appended.map(|result| PeerResponse::Append(result.into()))
+        }
+        PeerRequest::Vote(request) => {
+            let held = core.read_state(|state| *state.vote_ref()).await;
+            raft.vote(request.into_request(held)).await.map(PeerResponse::Vote)
+        }
+        PeerRequest::PreVote(request) => {
+            raft.pre_vote(request.into_request(None)).await.map(PeerResponse::Vote)
+        }
+        PeerRequest::Transfer(transfer) => raft
+            .handle_transfer_leader(transfer)
+            .await
+            .map(PeerResponse::Transfer)
+            .map_err(Into::into),
+        _ => return Err(unexpected_request()),
+    };
+    Ok(response.unwrap_or_else(|error| PeerResponse::Failed(error.to_string())))
 }

@@ -80,7 +80,7 @@ async fn connection(stream: Box<dyn Stream>, from: SocketAddr, core: &Arc<Core>)
     }
     let accepted = async {
         if let Verdict::Join(cluster) = verdict {
-            core.join_cluster(cluster).await?;
+            timeout(HELLO_TIMEOUT, core.join_cluster(cluster)).await??;
             tracing::info!(%cluster, by = hello.from, "this replica was added to a cluster");
         }
         let reply = HelloReply::Accepted(identity.info().clone());

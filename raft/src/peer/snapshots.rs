@@ -9,7 +9,7 @@ use openraft::errors::StreamingError;
 use openraft::network::RPCTypes;
 use openraft::raft::SnapshotResponse;
 use openraft::type_config::TypeConfigExt as _;
-use tokio::time::interval;
+use tokio::time::{interval, timeout};
 
 use super::frame::{CallId, Frames};
 use super::message::{PeerRequest, PeerResponse};
@@ -68,6 +68,8 @@ pub(super) async fn serve(mut frames: Frames, core: &Core) -> io::Result<()> {
             }
             PeerRequest::SnapshotChunk(chunk) => {
                 let (writer, ..) = incoming.as_mut().ok_or_else(unexpected_request)?;
+                // A write can block on a disk that hangs. The leader's retries must not each block a thread then.
+                let _lock = timeout(SNAPSHOT_SILENCE, core.append_lock.lock()).await?;
                 writer.put(&chunk)?;
                 writer.pause().await;
                 PeerResponse::Received

@@ -1,12 +1,15 @@
-//! Followers whose disks or machines do not keep up hold the leader back.
+//! Followers whose disks or state machines fall behind slow the leader down.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use signpost_raft::replica::ProposeError;
 use signpost_testkit::wait::{throughout, until_seen};
 use tokio::time::Instant;
 
-use crate::cluster::{Cluster, leader, propose, soon, until};
+use crate::cluster::{
+    Cluster, PATIENT_ELECTION_MAX, STUCK, leader, propose, soon, take_leader, until,
+};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_whose_followers_cannot_sync_stops_accepting_writes() {
@@ -17,9 +20,32 @@ async fn a_leader_whose_followers_cannot_sync_stops_accepting_writes() {
         let deadline = Instant::now() + cluster.common.election_timeout_max * 3;
         Ok::<_, String>(lead.replica.propose("lost".into(), None, deadline).await)
     };
-    let is_refused = |written: &_| matches!(written, Err(ProposeError::NotLeader { .. }));
+    let is_refused = |written: &Result<_, _>| {
+        assert!(written.is_err(), "no quorum has synced it: {written:?}");
+        matches!(written, Err(ProposeError::NotLeader { .. }))
+    };
     until_seen("a write is refused", write, is_refused).await.ok();
     lead.until("it reports no leader", |status| status.leader.is_none()).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn writes_are_committed_while_each_sync_of_the_followers_outlasts_the_timeout_of_an_append() {
+    let (cluster, nodes) = Cluster::patient([1, 2, 3]).simulated().await;
+    let lead = leader(&nodes).await;
+    let slow = PATIENT_ELECTION_MAX * 11 / 10;
+    for (_, disk) in cluster.disks.iter().filter(|(id, _)| **id != lead.id()) {
+        disk.set_sync_latency(Some(slow..=slow));
+    }
+    let more_writes = async {
+        loop {
+            let deadline = Instant::now() + Duration::from_millis(500);
+            lead.replica.propose("later".into(), None, deadline).await.ok();
+        }
+    };
+    tokio::select! {
+        written = lead.propose("first") => drop(written.expect("it is committed")),
+        () = more_writes => {}
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -59,4 +85,27 @@ async fn a_follower_accepts_no_entries_while_much_is_committed_and_not_applied()
     }
     *slow.held.lock() = 0;
     until("it catches up", || last_of_slow() == last + 3).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_whose_disk_hangs_does_not_keep_the_requests_that_the_leader_has_given_up() {
+    let (cluster, mut nodes) = Cluster::of([1, 2, 3]).simulated().await;
+    let lead = take_leader(&mut nodes).await;
+    let (hung, other) = (nodes.remove(0), nodes.remove(0));
+    let address = &cluster.common.peers[&hung.id()];
+    cluster.disks[&hung.id()].set_sync_latency(Some(STUCK));
+    // After an election its vote cannot be synced either, and then heartbeats wait too.
+    lead.propose("unsynced").await.ok();
+    lead.replica.transfer(other.id(), soon()).await.ok();
+    until("the leader retries on new connections", || abandoned_connections(address) >= 4).await;
+    drop((lead, other));
+    until("only one append still waits", || abandoned_connections(address) <= 1).await;
+}
+
+/// How many connections to this address only the caller has closed (TCP's state CLOSE_WAIT).
+fn abandoned_connections(address: &str) -> usize {
+    let port = format!(":{:04X}", address.parse::<SocketAddr>().unwrap().port());
+    let sockets = std::fs::read_to_string("/proc/net/tcp").unwrap();
+    let rows = sockets.lines().map(|row| Vec::from_iter(row.split_whitespace()));
+    rows.filter(|row| row[1].ends_with(&port) && row[3] == "08").count()
 }
