@@ -123,10 +123,39 @@ struct Call {
     answer: ResponseSender,
 }
 
+/// The requests that wait to be sent to one peer. Control requests overtake the application's calls, because reads and
+/// elections depend on them, and on a narrow link a burst of calls can take seconds.
+#[derive(Clone)]
+struct Queues {
+    control: mpsc::Sender<Call>,
+    application: mpsc::Sender<Call>,
+}
+
+/// The receiving ends of [`Queues`].
+struct Waiting {
+    first: mpsc::Receiver<Call>,
+    then: mpsc::Receiver<Call>,
+}
+
+impl Waiting {
+    /// The next request to send. `None` means that the queues are closed and empty.
+    async fn recv(&mut self) -> Option<Call> {
+        tokio::select! {
+            biased;
+            Some(call) = self.first.recv() => Some(call),
+            call = self.then.recv() => call,
+        }
+    }
+
+    fn try_recv(&mut self) -> Option<Call> {
+        self.first.try_recv().or_else(|_| self.then.try_recv()).ok()
+    }
+}
+
 /// The connections for calls to all peers. Each is dialled when it is first needed, and again after it broke.
 pub(crate) struct PeerCalls {
     dialer: Dialer,
-    queues: Mutex<BTreeMap<NodeId, (Peer, mpsc::Sender<Call>)>>,
+    queues: Mutex<BTreeMap<NodeId, (Peer, Queues)>>,
 }
 
 impl PeerCalls {
@@ -146,14 +175,11 @@ impl PeerCalls {
         let (answer, answered) = oneshot::channel();
         let is_ping = matches!(request, PeerRequest::Ping);
         let call = Call { min_version: request.min_version(), is_ping, encoded, answer };
-        let queue = self.queue(to, peer);
-        let is_queued = match request {
-            PeerRequest::Call(_) => queue.try_send(call).is_ok(),
-            // The other requests are few, and reads and elections depend on them. So they wait for room.
-            _ => matches!(timeout_at(deadline, queue.send(call)).await, Ok(Ok(()))),
+        let queued = match request {
+            PeerRequest::Call(_) => self.queues(to, peer).application.try_send(call),
+            _ => self.queues(to, peer).control.try_send(call),
         };
-        drop(queue);
-        if !is_queued {
+        if queued.is_err() {
             return Err(CallError::NotSent("too many calls wait for this peer".into()));
         }
         match timeout_at(deadline, answered).await {
@@ -163,23 +189,25 @@ impl PeerCalls {
         }
     }
 
-    fn queue(&self, to: NodeId, peer: &Peer) -> mpsc::Sender<Call> {
-        let mut queues = self.queues.lock();
-        match queues.get(&to) {
-            Some((known, queue)) if known == peer && !queue.is_closed() => queue.clone(),
+    fn queues(&self, to: NodeId, peer: &Peer) -> Queues {
+        let mut all = self.queues.lock();
+        match all.get(&to) {
+            Some((known, queues)) if known == peer && !queues.control.is_closed() => queues.clone(),
             _ => {
-                let (queue, calls) = mpsc::channel(CALLS_MAX);
+                let [(control, first), (application, then)] = [CALLS_MAX; 2].map(mpsc::channel);
+                let calls = Waiting { first, then };
                 tokio::spawn(send_queued(self.dialer.clone(), to, peer.clone(), calls));
-                queues.insert(to, (peer.clone(), queue.clone()));
-                queue
+                let queues = Queues { control, application };
+                all.insert(to, (peer.clone(), queues.clone()));
+                queues
             }
         }
     }
 }
 
-/// Sends the calls to one peer until their queue is closed. When the connection breaks, the calls on it fail, and
+/// Sends the calls to one peer until their queues are closed. When the connection breaks, the calls on it fail, and
 /// the next call dials again.
-async fn send_queued(dialer: Dialer, to: NodeId, peer: Peer, mut calls: mpsc::Receiver<Call>) {
+async fn send_queued(dialer: Dialer, to: NodeId, peer: Peer, mut calls: Waiting) {
     while let Some(first) = calls.recv().await {
         let dialling = dialer.dial(to, &peer, Purpose::Call);
         let error = match timeout(ROUND_TRIP_MAX * dialer.round_trips(), dialling).await {
@@ -192,7 +220,7 @@ async fn send_queued(dialer: Dialer, to: NodeId, peer: Peer, mut calls: mpsc::Re
             Err(_) => io::Error::other("dialling took too long").into(),
         };
         // The calls that were queued meanwhile fail too, instead of waiting for another attempt.
-        for call in iter::once(first).chain(iter::from_fn(|| calls.try_recv().ok())) {
+        for call in iter::once(first).chain(iter::from_fn(|| calls.try_recv())) {
             let why = if call.is_ping { error.with_advice() } else { error.to_string() };
             call.answer.send(Err(CallError::NotSent(why))).ok();
         }
@@ -203,17 +231,12 @@ async fn send_queued(dialer: Dialer, to: NodeId, peer: Peer, mut calls: mpsc::Re
 ///
 /// The peer is pinged while anything is unanswered, even if the callers have given up. A network partition does not
 /// reset the connection, so only the silence of the peer shows it.
-async fn exchange(
-    mut frames: Frames,
-    first: Call,
-    calls: &mut mpsc::Receiver<Call>,
-) -> io::Result<()> {
+async fn exchange(mut frames: Frames, first: Call, calls: &mut Waiting) -> io::Result<()> {
     let ping = encode(&PeerRequest::Ping)?;
     let mut pings = interval(PING_INTERVAL);
     pings.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut waiting: BTreeMap<CallId, ResponseSender> = BTreeMap::new();
+    let mut unanswered = Unanswered::default();
     let mut last_id: CallId = 0;
-    let mut unanswered_since: Option<Instant> = None;
     // Pings wait behind a large call. So the peer may be silent for longer, until all calls are answered.
     let mut silence_max = SILENCE_MAX;
     let mut buffered = 0;
@@ -227,12 +250,12 @@ async fn exchange(
                 continue;
             }
             last_id += 1;
-            if unanswered_since.is_none() {
-                (unanswered_since, silence_max) = (Some(Instant::now()), SILENCE_MAX);
+            if unanswered.silent_since.is_none() {
+                (unanswered.silent_since, silence_max) = (Some(Instant::now()), SILENCE_MAX);
             }
-            waiting.insert(last_id, call.answer);
+            unanswered.calls.insert(last_id, call.answer);
             silence_max = silence_max.max(SILENCE_MAX + large::time_for(call.encoded.len()));
-            let on_frame = &mut |frame| deliver(frame, &mut waiting);
+            let on_frame = &mut |frame| unanswered.deliver(frame);
             timeout(silence_max, frames.send_encoded(last_id, &call.encoded, Some(on_frame)))
                 .await??;
         }
@@ -241,13 +264,10 @@ async fn exchange(
                 Some(call) => next = Some(call),
                 None => return Ok(()),
             },
-            frame = frames.next() => {
-                deliver(frame?, &mut waiting)?;
-                unanswered_since = (!waiting.is_empty()).then(Instant::now);
-            }
+            frame = frames.next() => unanswered.deliver(frame?)?,
             _ = pings.tick() => {
-                waiting.retain(|_, answer| !answer.is_closed());
-                if let Some(since) = &mut unanswered_since {
+                unanswered.calls.retain(|_, answer| !answer.is_closed());
+                if let Some(since) = &mut unanswered.silent_since {
                     // A peer is not silent while a large answer arrives.
                     if mem::replace(&mut buffered, frames.buffered()) < frames.buffered() {
                         *since = Instant::now();
@@ -255,7 +275,7 @@ async fn exchange(
                     if since.elapsed() > silence_max {
                         return Err(io::ErrorKind::TimedOut.into());
                     }
-                    let on_frame = &mut |frame| deliver(frame, &mut waiting);
+                    let on_frame = &mut |frame| unanswered.deliver(frame);
                     timeout(silence_max, frames.send_encoded(PING_ID, &ping, Some(on_frame))).await??;
                 }
             }
@@ -263,16 +283,24 @@ async fn exchange(
     }
 }
 
-/// Passes an answer to its caller. Fails if the connection has ended instead.
-fn deliver(
-    frame: Option<(CallId, Bytes)>,
-    waiting: &mut BTreeMap<CallId, ResponseSender>,
-) -> io::Result<()> {
-    let (id, bytes) = frame.ok_or(io::ErrorKind::ConnectionReset)?;
-    if let Some(answer) = waiting.remove(&id) {
-        answer.send(Ok(decode(&bytes)?)).ok();
+/// The calls that were sent on one connection and have no answer yet.
+#[derive(Default)]
+struct Unanswered {
+    calls: BTreeMap<CallId, ResponseSender>,
+    /// Since when the peer has sent nothing, although it owes an answer.
+    silent_since: Option<Instant>,
+}
+
+impl Unanswered {
+    /// Passes an answer to its caller. Fails if the connection has ended instead.
+    fn deliver(&mut self, frame: Option<(CallId, Bytes)>) -> io::Result<()> {
+        let (id, bytes) = frame.ok_or(io::ErrorKind::ConnectionReset)?;
+        if let Some(answer) = self.calls.remove(&id) {
+            answer.send(Ok(decode(&bytes)?)).ok();
+        }
+        self.silent_since = (!self.calls.is_empty()).then(Instant::now);
+        Ok(())
     }
-    Ok(())
 }
 
 /// Serves the calls of replica `from` until its connection ends. A later request may be answered first.

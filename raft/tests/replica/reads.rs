@@ -11,6 +11,7 @@ use signpost_raft::status::Role;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::cluster::{Cluster, Node, propose, soon, take_leader, until, until_all_read};
+use crate::network::TestNetwork;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_read_at_any_replica_sees_every_acknowledged_word() {
@@ -81,6 +82,26 @@ async fn a_follower_reads_and_pings_although_its_calls_have_reached_the_limit_of
     // By then the follower has pinged the overloaded leader.
     let pinged = Instant::now() + Duration::from_millis(1_500);
     until("the leader answers pings", || Instant::now() > pinged && answers()).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn calls_that_wait_for_a_narrow_link_fail_neither_a_read_nor_each_other() {
+    let mut cluster = Cluster::patient([1, 2, 3]);
+    cluster.network = Arc::new(TestNetwork::slow(Duration::ZERO, Duration::from_secs(1)));
+    let (_cluster, mut nodes) = cluster.simulated().await;
+    until_all_read(&nodes, &["before"]).await;
+    let lead = take_leader(&mut nodes).await;
+    lead.replica.set_call_handler(Arc::new(|_, _| std::future::ready(Vec::new()).boxed()));
+    let follower = &nodes[0].replica;
+    // These take 15 s, and a round may take 3 s.
+    let calls = (0..960).map(|_| follower.call(lead.id(), vec![0; 16 << 10], soon()));
+    let mut calls = FuturesUnordered::from_iter(calls);
+    calls.next().await.expect("there are some").expect("the first is answered");
+    follower.read_index(soon(), None).await.expect("the leader and its quorum are well");
+    // A leader whose answers arrive while the follower writes is not silent.
+    for _ in 0..192 {
+        calls.next().await.expect("there are more").expect("the connection lasts");
+    }
 }
 
 #[tokio::test]
