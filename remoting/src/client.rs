@@ -138,7 +138,7 @@ impl Client {
             && connection.received_bytes() == received_before
             && Instant::now() >= deadline
         {
-            self.shared.forget(address, connection.id());
+            self.give_up(address, &connection);
         }
         answered
     }
@@ -163,7 +163,7 @@ impl Client {
             }
             let received = connection.received_bytes() - received_before;
             if received == 0 {
-                self.shared.forget(address, connection.id());
+                self.give_up(address, &connection);
             }
             if received < 64 * 1024 {
                 return Err(InvokeError::Unknown(Cause::TimedOut));
@@ -182,6 +182,14 @@ impl Client {
         self.sign(&mut command);
         let deadline = Instant::now() + timeout;
         self.connection(address, deadline).await?.notify(command, deadline).await
+    }
+
+    /// Makes later requests take a new connection, and closes this one when no request waits on it. Otherwise a server
+    /// that hangs would get one more open connection with each timeout.
+    fn give_up(&self, address: &str, connection: &Connection) {
+        if self.shared.forget(address, connection.id()) {
+            tokio::spawn(connection.clone().close_after_calls());
+        }
     }
 
     fn sign(&self, request: &mut RemotingCommand) {
@@ -261,12 +269,12 @@ impl Client {
 }
 
 impl ClientState {
-    /// Makes the next request to this address open a new connection, if the one with this id is still in use.
-    fn forget(&self, address: &str, id: u64) {
+    /// Makes the next request to this address open a new connection, if the one with this id is still in use. Returns
+    /// whether it was.
+    fn forget(&self, address: &str, id: u64) -> bool {
         let mut connections = self.connections.lock();
-        if connections.get(address).is_some_and(|(in_use, _)| *in_use == id) {
-            connections.remove(address);
-        }
+        let is_in_use = connections.get(address).is_some_and(|(in_use, _)| *in_use == id);
+        is_in_use && connections.remove(address).is_some()
     }
 }
 

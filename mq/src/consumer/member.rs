@@ -310,8 +310,8 @@ impl Handler for Notices {
         Reply::Now(RemotingCommand::response(response::SUCCESS))
     }
 
-    /// A connection that has gone silent is replaced, but stays open. A stock broker would list this member once for
-    /// each, and nobody would read the second share.
+    /// A connection that has gone silent is replaced, but stays open while pulls wait on it. A stock broker would list this
+    /// member once for each, and nobody would read the second share.
     fn connected(&self, connection: &Connection) {
         if let Some(former) = self.connections.lock().insert(connection.peer(), connection.clone())
         {

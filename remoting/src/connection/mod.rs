@@ -151,10 +151,13 @@ struct ConnectionState {
     outgoing: mpsc::Sender<Outgoing>,
     /// One permit for each request that may wait for its response.
     calls: Semaphore,
+    max_calls: u32,
     closed: CancellationToken,
     /// Bytes that were read so far. They distinguish a slow answer from a peer that does not respond at all.
     received_bytes: AtomicU64,
     is_kept: AtomicBool,
+    /// Whether a one-way request was queued.
+    has_notified: AtomicBool,
 }
 
 /// The signals that end the connections of a server or a client.
@@ -181,16 +184,19 @@ impl Connection {
         closed: CancellationToken,
     ) -> (Self, mpsc::Receiver<Outgoing>) {
         let (outgoing, receiver) = mpsc::channel(max_calls.clamp(1, 1024));
+        let max_calls = u32::try_from(max_calls.min(Semaphore::MAX_PERMITS)).unwrap_or(u32::MAX);
         let state = ConnectionState {
             id,
             peer,
             origin,
             tls: tls.clone(),
             outgoing,
-            calls: Semaphore::new(max_calls.min(Semaphore::MAX_PERMITS)),
+            calls: Semaphore::new(max_calls as usize),
+            max_calls,
             closed,
             received_bytes: AtomicU64::new(inbox.len() as u64),
             is_kept: AtomicBool::new(false),
+            has_notified: AtomicBool::new(false),
         };
         (Self(Arc::new(state)), receiver)
     }
@@ -220,6 +226,15 @@ impl Connection {
     /// Closes the connection at once, without sending what is still in the outbox.
     pub fn close(&self) {
         self.0.closed.cancel();
+    }
+
+    /// Closes the connection when the requests that wait now have their responses, or have given up. After a
+    /// one-way request it stays open, because nothing shows whether that request has arrived yet.
+    pub(crate) async fn close_after_calls(self) {
+        let _all = self.0.calls.acquire_many(self.0.max_calls).await;
+        if !self.0.has_notified.load(Ordering::Relaxed) {
+            self.close();
+        }
     }
 
     /// Keeps the connection open when a full server closes silent ones ([`ServerLimits::silence`]).
@@ -271,12 +286,14 @@ impl Connection {
         deadline: Instant,
     ) -> Result<(), InvokeError> {
         command.mark_oneway();
+        self.0.has_notified.store(true, Ordering::Relaxed);
         self.enqueue(Outgoing { command, half_time: None, reply: None }, deadline).await
     }
 
     /// Sends a one-way request if there is room in the connection's queue. Returns whether there was.
     pub fn try_notify(&self, mut command: RemotingCommand) -> bool {
         command.mark_oneway();
+        self.0.has_notified.store(true, Ordering::Relaxed);
         self.0.outgoing.try_send(Outgoing { command, half_time: None, reply: None }).is_ok()
     }
 

@@ -125,6 +125,40 @@ async fn after_a_silent_timeout_the_next_call_takes_a_new_connection() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_connection_that_was_given_up_is_closed_after_its_last_call() {
+    let (net, mut arrivals) = Net::new();
+    let client = net.client();
+    let call = |seconds: u32| client.invoke(BROKER, request(seconds as i32, 0), seconds * SECOND);
+    let peer = async {
+        let mut slow = Wire::accept(&mut arrivals).await;
+        let asked = [slow.receive().await.unwrap(), slow.receive().await.unwrap()];
+        sleep(2 * SECOND).await;
+        slow.answer(asked.iter().find(|one| one.code == 10).unwrap(), "late").await;
+        let end = tokio::time::timeout(SECOND, slow.receive()).await;
+        assert!(end.expect("it is closed at once").is_none());
+    };
+    let (impatient, patient, ()) = tokio::join!(call(1), call(10), peer);
+    std::assert_matches!(impatient, Err(InvokeError::Unknown(Cause::TimedOut)));
+    assert_eq!(patient.unwrap().body, "late");
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_way_requests_arrive_although_a_later_call_has_given_their_connection_up() {
+    let (net, mut arrivals) = Net::new();
+    let client = net.client();
+    for _ in 0..20 {
+        let large = request(11, 0).with_body(vec![0; 1 << 20]);
+        client.notify(BROKER, large, SECOND).await.unwrap();
+    }
+    client.invoke(BROKER, request(10, 0), SECOND).await.unwrap_err();
+    sleep(SECOND).await;
+    let mut slow = Wire::accept(&mut arrivals).await;
+    for _ in 0..20 {
+        assert_eq!(slow.receive().await.expect("the connection is open").code, 11);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn after_a_timeout_on_a_living_connection_the_next_call_keeps_it() {
     let mut server = answering(after_code_ms).start();
     let client = server.at.client();
