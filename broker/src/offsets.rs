@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use signpost_remoting::body::json;
 use signpost_remoting::response;
 use smart_default::SmartDefault;
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::{Notify, SetOnce};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -75,7 +75,7 @@ struct OffsetsState {
     /// How often offsets were forgotten or reset.
     generation: u64,
     dirty: bool,
-    waiting: Vec<oneshot::Sender<Result<(), String>>>,
+    next_write: Arc<SetOnce<Result<(), String>>>,
 }
 
 impl OffsetsState {
@@ -225,10 +225,9 @@ impl Offsets {
 
     /// Returns when all offsets set so far are on disk.
     pub(crate) async fn flushed(&self) -> Result<(), Refused> {
-        let (written, flushed) = oneshot::channel();
-        self.state.lock().waiting.push(written);
+        let next_write = Arc::clone(&self.state.lock().next_write);
         self.awaited.notify_one();
-        let flushed = self.ended.run_until_cancelled(flushed).await.and_then(Result::ok);
+        let flushed = self.ended.run_until_cancelled(next_write.wait()).await.cloned();
         let flushed = flushed.unwrap_or_else(|| Err("the broker is stopping".to_owned()));
         flushed.map_err(|reason| Refused::new(response::SERVICE_NOT_AVAILABLE, reason))
     }
@@ -278,21 +277,21 @@ impl Offsets {
     /// Writes the file if it is outdated, and returns the pause before the next write. Once [`Self::run`] has begun,
     /// nothing else may call this.
     pub(crate) fn write(&self) -> Duration {
-        let (count, text, waiting) = {
+        let (count, text, outcome) = {
             let mut state = self.state.lock();
             let text = std::mem::take(&mut state.dirty).then(|| serde_json::to_vec(&state.table));
-            (if text.is_some() { state.count } else { 0 }, text, std::mem::take(&mut state.waiting))
+            (
+                if text.is_some() { state.count } else { 0 },
+                text,
+                std::mem::take(&mut state.next_write),
+            )
         };
         let wrote = text.map_or(Ok(()), |text| crate::durable::write_file(&self.path, &text?));
         if let Err(error) = &wrote {
             tracing::error!(%error, path = %self.path.display(), "cannot write the offsets");
             self.state.lock().dirty = true;
         }
-        let outcome = wrote.map_err(|error| format!("offsets not stored: {error}"));
-        for one in waiting {
-            // A client whose connection has ended does not wait any more.
-            let _ = one.send(outcome.clone());
-        }
+        outcome.set(wrote.map_err(|error| format!("offsets not stored: {error}"))).ok();
         PAUSE_PER_OFFSET * count as u32
     }
 

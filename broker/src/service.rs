@@ -82,10 +82,8 @@ impl Service {
         self: &Arc<Self>,
         work: impl FnOnce(&Self) -> Result<T, Refused> + Send + 'static,
     ) -> Result<T, Refused> {
-        let _permit = self.reads.acquire().await?;
         let service = self.clone();
-        let worked = self.tasks.spawn_blocking(move || work(&service)).await;
-        worked.unwrap_or_else(|error| Err(Refused::system(error.to_string())))
+        self.reads.run(&self.tasks, move || work(&service)).await
     }
 
     /// Like `blocking`, for one read of the store.

@@ -63,14 +63,15 @@ impl Service {
             return Ok(answer(&pull, batch));
         }
         self.offsets.note_pull(&pull.group, &pull.topic, pull.queue_id);
-        let mut batch = self.read(&mut pull).await?;
-        // A negative offset means that the consumer knows none. It must not replace the group's progress.
+        // The progress is stored before the read, because after a slow read it could replace a later one. A negative
+        // offset means that the consumer knows none.
         if header.has(sys_flag::COMMIT_OFFSET) && header.commit_offset >= 0 {
             let (Pull { group, topic, queue_id, .. }, offset) = (&pull, header.commit_offset);
             self.change_offsets(topic, |offsets| offsets.commit(group, topic, *queue_id, offset))?;
         }
         // These may be large, and thousands of pulls may wait.
         drop((request, header));
+        let mut batch = self.read(&mut pull).await?;
         if let Some(hold) = pull.hold.filter(|_| batch.status == Status::NoneYet) {
             batch = self.wait(&mut pull, connection.id(), Instant::now() + hold).await?;
         }
