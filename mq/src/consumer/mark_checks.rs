@@ -94,16 +94,18 @@ impl HeldQueue {
     /// Stores the progress, and returns it. If messages that it has passed were replaced, it goes back first. `None`
     /// means that this member may not store it.
     pub(super) async fn store_progress(self: &Arc<Self>) -> Result<Option<i64>, Error> {
-        while let Some(checked) = self.progress() {
+        let restarts = || self.with(|state| state.window.restarts());
+        while let (before, Some(checked)) = (restarts(), self.progress()) {
             match self.is_unchanged().await {
                 Ok(false) => continue,
                 Err(error) if self.shared.file.is_none() => return Err(error),
                 // A file is written while the broker is away, too.
                 _ => {}
             }
-            // During the check, the queue's task may have gone back or lost the lock.
-            let Some(progress) = self.progress().map(|now| now.min(checked)) else { break };
-            return self.store(progress).await.map(|()| Some(progress));
+            // During the check, the queue's task may have followed a reset, or lost the lock.
+            if self.progress().is_some() && restarts() == before {
+                return self.store(checked).await.map(|()| Some(checked));
+            }
         }
         Ok(None)
     }

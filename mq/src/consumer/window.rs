@@ -36,6 +36,7 @@ pub(super) struct Window<T> {
     unfinished: Amount,
     /// How many messages the program is working on, including those from before a restart of the window.
     in_hand: usize,
+    restarts: u64,
 }
 
 impl<T> Window<T> {
@@ -53,10 +54,16 @@ impl<T> Window<T> {
         self.in_hand
     }
 
+    /// How often the offset was set. Between two restarts the progress only grows.
+    pub(super) fn restarts(&self) -> u64 {
+        self.restarts
+    }
+
     /// Forgets all messages, and goes on from an offset.
     pub(super) fn restart(&mut self, offset: i64) {
         let first = self.first + self.entries.len() as Ticket;
-        *self = Self { next: offset, first, in_hand: self.in_hand, ..Self::default() };
+        let (in_hand, restarts) = (self.in_hand, self.restarts + 1);
+        *self = Self { next: offset, first, in_hand, restarts, ..Self::default() };
     }
 
     /// Handles the answer `PULL_OFFSET_MOVED`, which has three causes. Returns whether the cause is a reset.

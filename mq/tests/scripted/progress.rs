@@ -19,35 +19,37 @@ async fn consumer_at(address: &str) -> PullConsumer {
     consumer
 }
 
-/// The queue has one message. The broker resets the offset to 0 while it holds the commit's check.
+/// The consumer has read one message. The broker resets the offset while it holds the commit's check.
 #[tokio::test]
-async fn a_commit_does_not_undo_a_rewind_that_happens_during_its_check() {
-    let [checking, rewound] = [(); 2].map(|()| CancellationToken::new());
-    let (store, stored) = std::sync::mpsc::channel();
-    let (address, _port) = answer_with(move |_, asked| match asked.code {
-        request::QUERY_CONSUMER_OFFSET => Reply::Now(answer(response::SUCCESS, 0)),
-        request::SEARCH_OFFSET_BY_TIMESTAMP if !checking.is_cancelled() => {
-            checking.cancel();
-            after(&rewound, answer(response::SUCCESS, 1))
-        }
-        request::PULL_MESSAGE if asked.ext.get("queueOffset") == Some("1") => {
-            after(&checking, answer(response::PULL_OFFSET_MOVED, 0))
-        }
-        request::PULL_MESSAGE if checking.is_cancelled() => {
-            rewound.cancel();
-            Reply::Nothing
-        }
-        request::UPDATE_CONSUMER_OFFSET => {
-            store.send(asked.ext).unwrap();
-            Reply::Now(RemotingCommand::response(response::SUCCESS))
-        }
-        _ => Reply::Now(message(0, 0)),
-    })
-    .await;
-    let mut consumer = consumer_at(&address).await;
-    assert_eq!(consumer.poll(1, PATIENCE).await.len(), 1);
-    consumer.commit().await.unwrap();
-    assert_eq!(stored.try_recv().unwrap().get("commitOffset"), Some("0"));
+async fn a_commit_does_not_undo_a_reset_that_happens_during_its_check() {
+    for to in [0, 7] {
+        let [checking, obeyed] = [(); 2].map(|()| CancellationToken::new());
+        let (store, stored) = std::sync::mpsc::channel();
+        let (address, _port) = answer_with(move |_, asked| match asked.code {
+            request::QUERY_CONSUMER_OFFSET => Reply::Now(answer(response::SUCCESS, 0)),
+            request::SEARCH_OFFSET_BY_TIMESTAMP if !checking.is_cancelled() => {
+                checking.cancel();
+                after(&obeyed, answer(response::SUCCESS, 0))
+            }
+            request::PULL_MESSAGE if asked.ext.get("queueOffset") == Some("1") => {
+                after(&checking, answer(response::PULL_OFFSET_MOVED, to))
+            }
+            request::PULL_MESSAGE if checking.is_cancelled() && !obeyed.is_cancelled() => {
+                obeyed.cancel();
+                Reply::Nothing
+            }
+            request::UPDATE_CONSUMER_OFFSET => {
+                store.send(asked.ext).unwrap();
+                Reply::Now(RemotingCommand::response(response::SUCCESS))
+            }
+            _ => Reply::Now(message(0, 0)),
+        })
+        .await;
+        let mut consumer = consumer_at(&address).await;
+        assert_eq!(consumer.poll(1, PATIENCE).await.len(), 1);
+        consumer.commit().await.unwrap();
+        assert_eq!(stored.try_recv().unwrap().get("commitOffset"), Some(&*to.to_string()));
+    }
 }
 
 /// The topic is created again, and gets a message, while the consumer waits at offset 1.
