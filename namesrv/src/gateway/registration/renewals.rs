@@ -124,7 +124,9 @@ impl Registrations {
         key: BrokerKey,
         address: &str,
     ) -> impl Future<Output = Result<bool, ServiceError>> + use<> {
-        let (this, id) = (Arc::clone(self), connection.id());
+        // The time in the queue counts too. Otherwise heartbeats would pile up there while no replica leads, and
+        // registrations would wait behind them.
+        let (this, id, deadline) = (Arc::clone(self), connection.id(), self.deadline());
         let view = self.service.reads().view_unchecked();
         let live = view.tables.registration(&key).filter(|live| *live.address == *address);
         let latest = self.service.liveness.connections.lock().latest(id, &key);
@@ -134,8 +136,10 @@ impl Registrations {
             let Some((epoch, ticket)) = queued else { return Ok(false) };
             let mut ticket = ticket?;
             let renewal = StockRenewal { key, epoch, content_digest: None };
-            this.renew_if_slow(Some(caller.renewal(renewal.clone())), ticket.wait()).await;
-            let answer = this.renew(id, &caller, renewal, this.deadline()).await?;
+            let turn = timeout_at(deadline, ticket.wait());
+            let turn = this.renew_if_slow(Some(caller.renewal(renewal.clone())), turn).await;
+            turn.map_err(|_| ServiceError::overloaded("requests of this broker"))?;
+            let answer = this.renew(id, &caller, renewal, deadline).await?;
             Ok(matches!(answer, StockRenewalAnswer::Unchanged { .. }))
         }
     }

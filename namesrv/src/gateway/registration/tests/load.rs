@@ -122,3 +122,18 @@ async fn one_way_heartbeats_that_wait_are_not_read_without_end() {
     }
     assert!(sent < MANY, "all were read while the first one waits");
 }
+
+#[tokio::test(start_paused = true)]
+async fn heartbeats_do_not_pile_up_before_a_registration_while_there_is_no_quorum() {
+    let (scene, stock) = (ClusterScene::new(), stock());
+    let mut wire = scene.leader().connect();
+    wire.register_ok(&stock).await;
+    scene.leader().log.set_rounds(Rounds::Hold);
+    for _ in 0..60 {
+        wire.send(oneway(stock.heartbeat())).await;
+        sleep(Duration::from_secs(1)).await;
+    }
+    wire.send(stock.registration()).await;
+    let answer = timeout(Duration::from_secs(8), wire.answered()).await;
+    assert_ne!(answer.expect("it waits for the heartbeats of the last 4 s only"), 0);
+}
