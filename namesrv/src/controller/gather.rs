@@ -64,7 +64,13 @@ impl NameService {
         for of_replica in answers {
             reports.iter_mut().zip(of_replica).for_each(|(all, more)| all.extend(more));
         }
-        for (state, reports) in groups.iter_mut().zip(reports) {
+        let view = self.published.load();
+        for (state, mut reports) in groups.iter_mut().zip(reports) {
+            // A replica that lags may have applied a broker's unregistration, but not yet its return.
+            for heard in reports.iter_mut().filter(|heard| heard.is_stopping) {
+                let mut registered = view.tables.registrations_of(&state.name);
+                heard.is_stopping = !registered.any(|live| *live.address == *heard.beat.address);
+            }
             state.evidence = GroupEvidence::new(&state.group, reports);
             self.judge_group(state, &status);
             if !trusts_silence {

@@ -105,6 +105,25 @@ async fn a_silent_master_is_replaced_only_with_a_majority_and_without_the_brake(
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_master_that_has_returned_is_not_replaced_because_a_lagging_replica_saw_it_stop() {
+    for (has_returned, master) in [(true, 1), (false, 2)] {
+        let [scene, lagging] = [(); 2].map(|()| lone_leader_of_a_pair());
+        lagging.log.begin_term(2, 2);
+        let controller = &lagging.service.controller;
+        controller.heartbeats.lock().set_unregistered("a", "a-1:10911", Some(controller.now()));
+        if has_returned {
+            let master = Register { address: "a-1:10911".into(), ..registration("a", 1, &[]) };
+            scene.log.apply(RouteCommand::Register(master));
+        }
+        scene.log.set_status(|status| status.members = Scene::new().log.status().members);
+        scene.log.set_peer(call_handler(&lagging.service));
+        scene.log.begin_term(3, 1);
+        sleep(5 * SECOND).await;
+        assert_eq!(scene.tables().group("a").unwrap().master(), Some(master), "{has_returned}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_repeated_requests_of_brokers_that_wait_for_an_election_write_no_log_entry() {
     let (scene, change) = (Scene::new(), GroupChange::Adopt { master_epoch: 2 });
     scene.log.apply(RouteCommand::SetClusterVersion(ACCESS_VERSION));
