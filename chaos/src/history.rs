@@ -211,6 +211,11 @@ impl Operation {
         if let Outcome::Answered(answer) = &self.outcome { Some(answer) } else { None }
     }
 
+    /// The size of its answer's body.
+    pub(crate) fn answer_bytes(&self) -> usize {
+        self.answer().map_or(0, |answer| answer.body.len())
+    }
+
     /// Its command, if it is a write.
     pub fn write(&self) -> Option<&RouteCommand> {
         if let Call::Write(command) = &self.call { Some(command) } else { None }

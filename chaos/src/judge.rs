@@ -25,7 +25,7 @@ const UNSEEN_BREAK: Duration = Duration::from_secs(1);
 /// The value of the replicas' option `brake-share` with which the mass-expiry brake never holds.
 const NO_BRAKE: &str = "1.0";
 /// The doubt about a run that has ended early because its history was full.
-pub(crate) const HISTORY_FULL: &str = "the history became full, which ends a run: raise the scenario's operations-max, or shorten the run";
+pub(crate) const HISTORY_FULL: &str = "the history became full, which ends a run: raise the scenario's operations-max or answer-bytes-max, or shorten the run";
 
 /// The result of a run. By default nothing is known.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -105,7 +105,10 @@ pub fn judge(run: &Run) -> Judgement {
         let sends = Vec::from_iter(operations.iter().filter_map(Entry::of_send));
         results.add("sends", checks::messages::kept(&sends, &run.stored));
     }
-    if operations.len() >= run.scenario.operations_max {
+    let answer_bytes: usize = operations.iter().map(|one| one.answer_bytes()).sum();
+    if operations.len() >= run.scenario.operations_max
+        || answer_bytes >= run.scenario.answer_bytes_max
+    {
         results.doubt("history", HISTORY_FULL);
     }
     let mut answered = operations.iter().filter(|one| one.answer().is_some());

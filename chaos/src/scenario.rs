@@ -120,6 +120,9 @@ pub struct Scenario {
     /// The limit on the length of the client history. A run that reaches it ends, and cannot pass.
     #[default(1_000_000)]
     pub operations_max: usize,
+    /// The same limit for the bytes of all answers together. A list of 1,000 brokers has about 250 KB.
+    #[default(2 << 30)]
+    pub answer_bytes_max: usize,
     /// Further options of every replica, as `signpost namesrv` takes them.
     #[default(options([
         ("snapshot-every", "300"),
@@ -183,6 +186,7 @@ impl Scenario {
             ("gap-ms, the first", self.gap_ms.0, 0, 600_000),
             ("gap-ms, the second", self.gap_ms.1, self.gap_ms.0.saturating_add(1), 600_001),
             ("operations-max", self.operations_max as u64, 1_000, 10_000_000),
+            ("answer-bytes-max", self.answer_bytes_max as u64, 1 << 20, 1 << 40),
         ] {
             if !(from..=to).contains(&value) {
                 return Err(format!("{name}: {from} to {to}, but it is {value}"));

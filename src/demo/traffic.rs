@@ -40,7 +40,7 @@ pub(super) struct Traffic {
 impl Traffic {
     /// Sends one message after the other. The `act` distinguishes them from those of other acts.
     pub(super) fn send(topic: &str, producer: &Producer, act: u64) -> Self {
-        let (recorder, stop) = (Recorder::new(usize::MAX), CancellationToken::new());
+        let (recorder, stop) = (Recorder::new(usize::MAX, usize::MAX), CancellationToken::new());
         let (producer, topic) = (producer.clone(), topic.to_owned());
         let (to, end) = (recorder.clone(), stop.clone());
         let sending = async move {

@@ -86,7 +86,7 @@ impl Shared {
             http,
             remoting,
             dialer: ReplicaDialer { dial: Arc::new(nic.clone()), token: None },
-            recorder: Recorder::new(usize::MAX),
+            recorder: Recorder::new(usize::MAX, usize::MAX),
             names: Names { prefix, cluster, namespace },
             proof: if is_enforced(seed) { ClientProof::Own } else { ClientProof::Nothing },
             lease_ttl: LEASE_TTL,

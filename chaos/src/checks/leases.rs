@@ -205,10 +205,8 @@ fn expired(truth: &Truth, operations: &[Operation], renewals: &LeaseRenewals<'_>
 /// Every linearizable list of brokers.
 pub(super) fn lists(operations: &[Operation]) -> impl Iterator<Item = (&Operation, BrokerList)> {
     operations.iter().filter_map(|operation| {
-        let read = operation.read()?;
-        let answer = operation.answer()?;
-        let list = serde_json::from_slice(&answer.body).ok()?;
-        (read.what == ReadTarget::Brokers && read.linearizable).then_some((operation, list))
+        operation.read().filter(|read| read.what == ReadTarget::Brokers && read.linearizable)?;
+        Some((operation, serde_json::from_slice(&operation.answer()?.body).ok()?))
     })
 }
 

@@ -9,6 +9,7 @@
 //! connections. Where replicas may not dial that port, only the end of its lease is promised. The same holds after all
 //! replicas were stopped at once, until the broker has registered again.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -91,7 +92,11 @@ pub fn late(
     lifetimes: &[BrokerLifetime],
     bounds: &RemovalBounds,
 ) -> (Judged, Vec<Duration>) {
-    let lists: Vec<_> = lists(operations).collect();
+    // Only the stock brokers are kept of each list. Beside a large fleet, whole lists would take gigabytes.
+    let stock: BTreeSet<&BrokerKey> = lifetimes.iter().map(|life| &life.key).collect();
+    let listed_in =
+        |list| Vec::from_iter(stock.iter().copied().filter(|key| is_listed(key, &list)));
+    let lists: Vec<_> = lists(operations).map(|(read, list)| (read, listed_in(list))).collect();
     let renewals = renewals(operations, 0);
     let (mut late, mut took) = (Judged::default(), Vec::new());
     for (at, life) in lifetimes.iter().enumerate() {
@@ -114,7 +119,7 @@ pub fn late(
             // A new leader gives every lease its full ttl again.
             let silent = closed.max(steady.start) + life.lease_ttl + bounds.silent;
             let gone_by = if refused { silent.min(closed + bounds.refused) } else { silent };
-            let listed = is_listed(&life.key, list);
+            let listed = list.contains(&&life.key);
             if !listed && steady.contains(&closing) {
                 gone_at = Some(gone_at.unwrap_or(Duration::MAX).min(read.ended));
             }

@@ -1,4 +1,4 @@
-//! The history as it grows. Its length is limited, and a run that exceeds the limit says so.
+//! The history as it grows. Its length and its size are limited, and a run that reaches a limit says so.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,6 +20,7 @@ pub struct Recorder {
     begun: Instant,
     history: Arc<Mutex<Recorded>>,
     operations_max: usize,
+    answer_bytes_max: usize,
     /// The processes of stock brokers, in the order of their starts.
     pub lifetimes: Arc<Mutex<Vec<BrokerLifetime>>>,
     /// The faults of a chaos run, in the order of their beginnings.
@@ -29,15 +30,17 @@ pub struct Recorder {
 #[derive(Debug, Default)]
 struct Recorded {
     operations: Vec<Operation>,
+    answer_bytes: usize,
     /// The latest time that was given out.
     latest: Duration,
 }
 
 impl Recorder {
-    /// An empty history; the run begins now. It is full with `operations_max` operations.
-    pub fn new(operations_max: usize) -> Recorder {
-        let (history, lifetimes, faults) = Default::default();
-        Recorder { begun: Instant::now(), history, operations_max, lifetimes, faults }
+    /// An empty history; the run begins now. It is full with `operations_max` operations, or when their answers have
+    /// `answer_bytes_max` bytes.
+    pub fn new(operations_max: usize, answer_bytes_max: usize) -> Recorder {
+        let (begun, (history, lifetimes, faults)) = (Instant::now(), Default::default());
+        Recorder { begun, history, operations_max, answer_bytes_max, lifetimes, faults }
     }
 
     /// The time since the run began. No two calls get the same time: in a simulation, many things happen in one
@@ -60,6 +63,7 @@ impl Recorder {
         let operation = Operation { client, replica, began, ended: self.now(), call, outcome };
         let mut history = self.history.lock();
         if history.operations.len() < self.operations_max.saturating_add(UNDER_WAY) {
+            history.answer_bytes += operation.answer_bytes();
             history.operations.push(operation);
         }
     }
@@ -76,7 +80,9 @@ impl Recorder {
 
     /// Whether the run must end because the history is full.
     pub(crate) fn is_full(&self) -> bool {
-        self.count() >= self.operations_max
+        let history = self.history.lock();
+        history.operations.len() >= self.operations_max
+            || history.answer_bytes >= self.answer_bytes_max
     }
 
     /// Takes all operations.

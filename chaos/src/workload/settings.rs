@@ -45,7 +45,7 @@ impl ClientSettings {
             http,
             remoting: Arc::new(Vec::new),
             dialer: ReplicaDialer::default(),
-            recorder: Recorder::new(scenario.operations_max),
+            recorder: Recorder::new(scenario.operations_max, scenario.answer_bytes_max),
             names: Names::new(prefix),
             proof: ClientProof::Nothing,
             lease_ttl: scenario.lease_ttl(),

@@ -117,7 +117,18 @@ fn a_run_without_journals_writes_sends_or_faults_is_no_pass() {
 #[test]
 fn a_run_that_a_full_history_has_ended_is_no_pass() {
     let mut run = crate::run::Run { evidence: good_run(), ..Default::default() };
-    run.scenario.operations_max = run.evidence.operations.len();
-    let doubts = crate::judge::judge(&run).doubts;
-    assert!(doubts.iter().any(|doubt| doubt.text.contains("operations-max")), "{doubts:?}");
+    let count = run.evidence.operations.len();
+    let bytes: usize = run.evidence.operations.iter().map(|one| one.answer_bytes()).sum();
+    for (limits, is_full) in
+        [((count, bytes + 1), true), ((count + 1, bytes), true), ((count + 1, bytes + 1), false)]
+    {
+        (run.scenario.operations_max, run.scenario.answer_bytes_max) = limits;
+        let recorder = crate::workload::recorder::Recorder::new(limits.0, limits.1);
+        for one in run.evidence.operations.clone() {
+            recorder.record(one.client, one.replica, one.began, one.call, one.outcome);
+        }
+        let doubts = crate::judge::judge(&run).doubts;
+        let is_told = doubts.iter().any(|doubt| doubt.text.contains("operations-max"));
+        assert_eq!((recorder.is_full(), is_told), (is_full, is_full), "{limits:?}");
+    }
 }
