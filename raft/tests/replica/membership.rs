@@ -106,6 +106,11 @@ async fn a_replica_that_is_unfit_or_has_its_role_already_is_refused() {
         assert_refused(lead.add_learner(id, address.clone(), soon()).await, words);
     }
     assert_refused(lead.promote(1, soon()).await, "votes already");
+    let (mut config, listener, address) = cluster.joining(4);
+    config.cluster_name = "other".into();
+    let _misnamed = cluster.open(config, SimulatedDisk::new(4), listener).await.expect("it starts");
+    let why = lead.add_learner(4, address, soon()).await.expect_err("it refuses").to_string();
+    assert!(why.contains("--cluster-id") && !why.contains("does not answer"), "{why}");
 }
 
 /// The leader has found the number unused. While it waits for the new replica's answer, another leader uses the number.

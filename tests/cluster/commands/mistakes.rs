@@ -86,6 +86,16 @@ async fn a_change_of_members_that_can_never_succeed_is_not_repeated() {
 }
 
 #[tokio::test]
+async fn a_change_of_members_without_an_answer_says_how_to_find_its_outcome() {
+    let (_mute, address) = signpost_testkit::listen().await;
+    let token = tempfile::NamedTempFile::new().expect("a file");
+    fs::write(&token, "token").expect("written");
+    let token = token.path().display();
+    let line = format!("cluster remove 2 --timeout 2s --namesrv {address} --token-file {token}");
+    signpost(&line, &[]).await.exits(2, &["`signpost cluster status` and `members`"]);
+}
+
+#[tokio::test]
 async fn a_tag_that_no_consumer_can_ask_for_is_told() {
     let (_ports, [namesrv]) = addresses();
     let namesrv = namesrv.to_string();
