@@ -59,8 +59,8 @@ use std::time::Duration;
 use crate::cli::{Cli, Command};
 use crate::failure::{Failure, OK, USAGE};
 
-/// A write allocates on every replica thread that handles it. With glibc's allocator that took a seventh of the
-/// processor time (BENCHMARKS.md).
+/// A write allocates on every replica thread that handles it. With glibc's allocator that costs noticeable
+/// processor time.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

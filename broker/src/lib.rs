@@ -2,8 +2,8 @@
 //! and keeps one registration with the name cluster. It syncs a message to disk before it acknowledges it, unless it runs
 //! with `--flush async`.
 //!
-//! Each layer uses those below it. `service.rs` owns the state of
-//! `replication/`, `schedule.rs` and `metrics.rs`, which call back into it.
+//! The files in each row of the table use the rows below it. There is one exception: `service.rs` holds the state of
+//! `replication/`, `schedule.rs` and `metrics.rs`, and they also call `service.rs`.
 //!
 //! | files | hold |
 //! | --- | --- |

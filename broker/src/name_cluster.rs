@@ -195,8 +195,8 @@ impl NameCluster {
     }
 
     /// Asks for the changes of topics that this broker still has to make. If the name cluster does not answer, a broker
-    /// that has caught up in this epoch stays caught up. Any other broker serves the topics that it knows only while it
-    /// holds no lease.
+    /// that has caught up in this epoch stays caught up. A broker that has not caught up refuses sends if it holds a
+    /// lease. Without a lease, it serves the topics that it knows.
     pub(crate) async fn fetch_pending_changes<'a>(
         &self,
         mut asked_at: MutexGuard<'a, Option<Instant>>,

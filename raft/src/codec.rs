@@ -100,7 +100,7 @@ mod tests {
 
     type Sample = (bool, Option<u16>, String, Vec<i32>, Result<u8, u64>);
 
-    /// What the former release writes for [`sample`].
+    /// What the first release writes for [`sample`].
     const RELEASED: &[u8] = b"\x01\x01\x07\0\x02\0\0\0\0\0\0\0ab\x01\0\0\0\0\0\0\0\xfe\xff\xff\xff\
         \x01\0\0\0\x09\0\0\0\0\0\0\0";
 

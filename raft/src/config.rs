@@ -125,9 +125,9 @@ impl Config {
             enable_pre_vote: Some(true),
             // A restarted leader must be elected again.
             enable_leader_restore: Some(false),
-            // A follower whose disk was restored from a copy is sent the entries that it lacks. Otherwise it would go
-            // on with old tables until the next leader, which sends them in any case. This loses nothing: its votes
-            // count as before, and what a quorum has accepted stays committed.
+            // A follower whose disk was restored from a copy is sent the entries that it lacks. Without this
+            // setting only a new leader would send them, and the follower would serve old tables until then. This loses
+            // nothing: its votes count as before, and what a quorum has accepted stays committed.
             allow_log_reversion: Some(true),
             backoff: Some("50ms 100ms 200ms ...500ms".into()),
             ..openraft::Config::default()

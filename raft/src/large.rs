@@ -1,4 +1,4 @@
-//! A large entry may take longer to send and to sync than the election timeout, and a follower of the former release
+//! A large entry may take longer to send and to sync than the election timeout, and a follower of the first release
 //! answers no heartbeat while it syncs. For that time a silence of the followers does not mean that the quorum is lost,
 //! and a slow sync does not mean that the disk hangs.
 

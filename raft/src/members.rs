@@ -254,7 +254,7 @@ impl RunningReplica {
         make_snapshot(&self.core, deadline).await
     }
 
-    /// The former release changes the voters with two entries, and proposes the second only while the caller waits. Between
+    /// The first release changes the voters with two entries, and proposes the second only while the caller waits. Between
     /// them, a quorum needs a majority of the old voters and one of the new. So the leader finishes what was interrupted.
     /// This release needs one entry, because it adds or removes one voter at a time (Raft thesis, 4.1).
     pub(crate) async fn finish_interrupted_changes(self) {

@@ -154,7 +154,7 @@ impl Core {
                         continue;
                     }
                 }
-                // This replica may lead a later term than that of the command.
+                // Openraft names this replica if it now leads a later term than the command's. The error must not name it.
                 let leader = refusal.leader_id.filter(|leader| *leader != self.node_id());
                 return Err(ProposeError::NotLeader { leader });
             };
@@ -200,8 +200,8 @@ pub(crate) async fn write_batches(core: Arc<Core>, mut waiting: mpsc::Receiver<P
         if !is_answered {
             core.spawn(answering);
         }
-        // While long commands wait, new commands join them only after one of them was proposed. So short commands cannot
-        // starve long ones.
+        // While long commands wait in `batch`, this loop takes new commands only after it has proposed a long one. So
+        // short commands cannot starve long ones.
         if is_long {
             batch.extend((batch.len()..BATCH_MAX).map_while(|_| waiting.try_recv().ok()));
         }

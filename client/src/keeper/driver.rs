@@ -20,7 +20,7 @@ const REGISTER_TIMEOUT: Duration = Duration::from_secs(10);
 const REGISTER_TIMEOUT_PER_TOPIC: Duration = Duration::from_micros(250);
 /// A heartbeat always has at least this time.
 const MIN_HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(100);
-/// No registration has this epoch, because the first log entry is the cluster's bootstrap.
+/// No registration has this epoch, because log index 1 is the empty entry of the cluster's first leader.
 const NO_EPOCH: u64 = 1;
 
 /// The state of a registration.

@@ -58,8 +58,8 @@ impl NameService {
             let view = self.published.load();
             let listed = register;
             let register = &*self.topics.without_deleted(listed, can_receive_deletions);
-            // The gateway uses the digest to skip a stock broker's repeated registrations. If topics are left out, it
-            // gets none, so the next one is compared too.
+            // The gateway uses the digest to skip a stock broker's repeated registrations. If deleted topics were
+            // left out, the gateway gets no digest. So it sends the next registration to the leader in full.
             let has_all_topics = std::ptr::eq(register, listed);
             let register = &*with_next_incarnation_if_reconnected(&view.tables, register, former);
             let command = match (view.tables.admit(register), confirmed.take()) {

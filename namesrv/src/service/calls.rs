@@ -1,5 +1,5 @@
 //! Both ends of each call: the method that an endpoint calls on any replica, and what the leader does with it. The leader
-//! judges the caller by its own tables, and never forwards the call.
+//! checks the caller's permission against the leader's tables, and never forwards the call.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -49,7 +49,7 @@ impl NameService {
             }
             Some(leader) => {
                 let request = self.attach_caller(caller, request);
-                // This is `None` if the caller is attached. Otherwise only this replica knows who makes the change.
+                // If the request does not carry its caller, the leader cannot log who made the change. So this replica does.
                 let change = caller.zip(operation_of(&request));
                 let reply = self.forward(leader, request, deadline).await;
                 if let (Ok(_), Some((caller, operation))) = (&reply, change) {

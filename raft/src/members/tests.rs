@@ -31,7 +31,7 @@ async fn two_replicas() -> Vec<Replica<WordMachine>> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_leader_leaves_a_joint_membership_for_the_later_voters() {
     let replicas = two_replicas().await;
-    // What the former release leaves behind if it is interrupted while it removes replica 2.
+    // What the first release leaves behind if it is interrupted while it removes replica 2.
     let append_joint = async || {
         let leads = |replica: &&Replica<_>| replica.check_leads().is_ok();
         let leader = replicas.iter().find(leads).ok_or("nobody leads")?;

@@ -3,7 +3,8 @@
 //! New variants are added at the end only. A new request has a minimum version ([`PeerRequest::min_version`]), and a
 //! new response answers new requests only.
 //!
-//! Some fields are types of openraft, whose encoding may change with its version. The tests hold their bytes.
+//! Some fields are types of openraft, whose encoding may change with its version. A test compares their encoding with
+//! `released.txt`.
 
 use bytes::Bytes;
 use openraft::raft::{
@@ -110,8 +111,9 @@ impl From<VoteRequest> for CandidateRequest {
 impl CandidateRequest {
     /// The request for a voter that holds the vote `held`.
     ///
-    /// A transfer overrides only the lease of the leader that it comes from, so openraft wants that leader's vote. It need
-    /// not be sent: the candidate stands in the term after that leader's, and each term has only one leader.
+    /// A voter refuses candidates while its leader's lease lasts, unless that leader has handed over. So openraft's
+    /// request contains that leader's vote. Our message omits it: the candidate stands in the term after that leader's, and
+    /// each term has only one leader. So the voter can use its own vote.
     pub(crate) fn into_request(self, held: Option<Vote>) -> VoteRequest {
         let CandidateRequest { vote, last_log_id, is_transfer } = self;
         let leadership_transfer_from = held.filter(|held| {
@@ -125,9 +127,9 @@ impl CandidateRequest {
 /// What a follower answers to an append.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum AppendResponse {
-    /// All entries are durable.
+    /// The log is durable up to the end of this append. Later entries may not be.
     Success,
-    /// No release sends this. It keeps the positions of the next two.
+    /// No release sends this variant. It stays so that the next two keep their numbers on the wire.
     Unused,
     /// The follower lacks the entry before those of the append.
     Conflict,

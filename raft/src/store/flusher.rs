@@ -40,7 +40,7 @@ type FlushRequest = (FlushLevel, IoFlushed);
 /// Requests syncs. All clones share one task, which ends when the last clone is dropped.
 #[derive(Clone)]
 pub(super) struct Flusher {
-    // This needs no bound, because openraft limits its appends in flight.
+    // This needs no bound, because the log waits for a sync when too many bytes are unwritten.
     requests: mpsc::UnboundedSender<FlushRequest>,
 }
 
@@ -99,9 +99,9 @@ impl Flusher {
 /// When the oldest entries that are not durable yet were appended.
 #[derive(Default)]
 pub(super) struct Unsynced {
-    /// Of those that the running sync covers.
+    /// When the oldest entry of the running sync was appended.
     in_sync: Option<Instant>,
-    /// Of those that wait for the next sync.
+    /// When the oldest entry that waits for the next sync was appended.
     waiting: Option<Instant>,
 }
 

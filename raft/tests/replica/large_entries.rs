@@ -54,7 +54,7 @@ async fn a_read_at_the_leader_outlasts_a_round_that_fails_beside_a_large_entry()
     let before = last_index();
     let meanwhile = async {
         until("it is appended", || last_index() > before).await;
-        // The followers fall silent, as those of the former release do while they sync.
+        // The followers fall silent, as those of the first release do while they sync.
         let network = &cluster.networks[&lead.id()];
         cluster.common.peers.values().for_each(|address| network.set(address, Trouble::Held));
         let opening = async {

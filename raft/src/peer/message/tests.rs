@@ -22,7 +22,7 @@ fn shown<T: Serialize + serde::de::DeserializeOwned>(name: &str, message: &T) ->
     format!("{name} {}", itertools::join(bytes.iter().map(|byte| format!("{byte:02x}")), ""))
 }
 
-/// `released.txt` was written with the libraries of the former release.
+/// `released.txt` was written with the libraries of the first release.
 #[test]
 fn messages_have_the_bytes_that_the_former_release_reads() {
     let last = Some(log_id(7, 9));
