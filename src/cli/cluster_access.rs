@@ -1,7 +1,7 @@
 //! How a command reaches the name cluster: which certificates it trusts, and how it authenticates.
 
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use clap::Args;
@@ -26,6 +26,9 @@ pub(crate) struct ClusterAccess {
     /// (its <data-dir>/admin-token); with an admin token, that replica must be among the addresses given
     #[arg(long, global = true, value_name = "FILE")]
     token_file: Option<PathBuf>,
+    /// The text of a token file that is a pipe, which can be read only once.
+    #[arg(skip)]
+    piped_token: Arc<OnceLock<Result<Secret, String>>>,
 }
 
 impl ClusterAccess {
@@ -44,9 +47,10 @@ impl ClusterAccess {
     /// The token in its file, without the line's end. `None` means that no file is named.
     pub(crate) fn token(&self) -> Result<Option<Secret>, String> {
         let Some(file) = &self.token_file else { return Ok(None) };
-        let text = text::read(file, TOKEN_BYTES_MAX)
-            .map_err(|why| format!("token-file: {}: {why}", file.display()))?;
-        match text.trim() {
+        let read = || text::read(file, TOKEN_BYTES_MAX).map(Secret::from);
+        let text = if file.is_file() { read() } else { self.piped_token.get_or_init(read).clone() };
+        let text = text.map_err(|why| format!("token-file: {}: {why}", file.display()))?;
+        match text.reveal().trim() {
             "" => Err(format!("token-file: {} is empty", file.display())),
             token if !token.bytes().all(|byte| byte.is_ascii_graphic()) => Err(format!(
                 "token-file: {} holds no token: expected one word of visible ASCII characters",
@@ -98,6 +102,9 @@ pub(crate) fn dialer(keys: Option<TlsKeys>, replicas: &[String]) -> Result<Arc<d
 
 #[cfg(test)]
 mod tests {
+    use std::io::Write as _;
+    use std::os::fd::AsRawFd as _;
+
     use super::*;
     use crate::cli::fixtures::{certificate_dir, parse};
 
@@ -121,6 +128,24 @@ mod tests {
         let access: ClusterAccess = parse(&format!("--cert {path}/tls.crt --key {path}/tls.key"));
         let untrusting = access.client(&["h:1".to_owned()], Options::default());
         assert!(untrusting.expect_err("whom to trust?").message.contains("--tls-ca"));
+    }
+
+    #[test]
+    fn a_token_and_a_key_that_come_through_pipes_can_be_used_again() {
+        let dir = certificate_dir();
+        let key = std::fs::read(dir.path().join("tls.key")).expect("a key");
+        let pipes = [&b"a-token\n"[..], &key].map(|text| {
+            let (reader, mut writer) = std::io::pipe().expect("a pipe");
+            writer.write_all(text).map(|()| reader).expect("written")
+        });
+        let [token, key] = pipes.each_ref().map(|pipe| format!("/dev/fd/{}", pipe.as_raw_fd()));
+        let line =
+            format!("--token-file {token} --tls-key {key} --tls-dir {}", dir.path().display());
+        let access: ClusterAccess = parse(&line);
+        for access in [access.clone(), access] {
+            assert_eq!(access.token().expect("read").expect("a token").reveal(), "a-token");
+            assert!(access.tls.load().expect("read").expect("keys").can_serve());
+        }
     }
 
     #[test]

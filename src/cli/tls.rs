@@ -1,6 +1,7 @@
 //! Options that name certificates and keys: the same for services and for commands that ask them.
 
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
 
 use clap::{Args, ValueEnum};
 use signpost_tls::{PortSecurity, TlsError, TlsFiles, TlsKeys};
@@ -21,6 +22,9 @@ pub(crate) struct TlsOptions {
     /// Private key of the certificate
     #[arg(long, visible_alias = "key", global = true, value_name = "FILE")]
     tls_key: Option<PathBuf>,
+    /// A file may be a pipe, which can be read only once.
+    #[arg(skip)]
+    loaded: Arc<OnceLock<Result<TlsKeys, String>>>,
 }
 
 /// What a port serves, as it is written.
@@ -37,7 +41,7 @@ pub(crate) enum PortProtocol {
 impl TlsOptions {
     /// The options with their files.
     pub(crate) fn options(&self) -> [(&'static str, &Option<PathBuf>); 4] {
-        let Self { tls_dir, tls_ca, tls_cert, tls_key } = self;
+        let Self { tls_dir, tls_ca, tls_cert, tls_key, .. } = self;
         [("tls-dir", tls_dir), ("tls-ca", tls_ca), ("tls-cert", tls_cert), ("tls-key", tls_key)]
     }
 
@@ -55,11 +59,12 @@ impl TlsOptions {
         self.files().certificate.as_deref().and_then(Path::parent).map(Path::to_owned)
     }
 
-    /// Reads the files. `None` means that none is named.
+    /// Reads the files, at the first call. `None` means that none is named.
     /// An error begins with the name of the option.
     pub(crate) fn load(&self) -> Result<Option<TlsKeys>, String> {
-        let keys = self.is_given().then(|| TlsKeys::load(self.files()));
-        keys.transpose().map_err(|error| format!("{}: {error}", self.option_of(&error)))
+        let named = |error| format!("{}: {error}", self.option_of(&error));
+        let load = || TlsKeys::load(self.files()).map_err(named);
+        self.is_given().then(|| self.loaded.get_or_init(load).clone()).transpose()
     }
 
     /// Like [`Self::load`], and follows changes of the files for as long as the command runs.

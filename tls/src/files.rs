@@ -56,13 +56,21 @@ pub enum TlsError {
     Rustls(#[from] rustls::Error),
 }
 
-/// The contents of the certificate, key and authority files, in this order; empty where no file is given.
-pub(crate) fn read_all(files: &TlsFiles) -> Result<[Vec<u8>; 3], TlsError> {
-    let read = |path: &Option<PathBuf>| match path {
-        None => Ok(Vec::new()),
-        Some(path) => read_file(path).map_err(|error| TlsError::File { path: path.clone(), error }),
+/// The contents of the certificate, key and authority files, in this order; empty where no file is given. A pipe
+/// cannot be read again, so it keeps its `former` content.
+pub(crate) fn read_all(
+    files: &TlsFiles,
+    former: Option<&[Vec<u8>; 3]>,
+) -> Result<[Vec<u8>; 3], TlsError> {
+    let is_pipe = |path: &Path| path.metadata().is_ok_and(|file| !file.is_file() && !file.is_dir());
+    let read = |at: usize, path: &Option<PathBuf>| match (path, former) {
+        (None, _) => Ok(Vec::new()),
+        (Some(path), Some(former)) if is_pipe(path) => Ok(former[at].clone()),
+        (Some(path), _) => {
+            read_file(path).map_err(|error| TlsError::File { path: path.clone(), error })
+        }
     };
-    Ok([read(&files.certificate)?, read(&files.key)?, read(&files.authority)?])
+    Ok([read(0, &files.certificate)?, read(1, &files.key)?, read(2, &files.authority)?])
 }
 
 fn read_file(path: &Path) -> io::Result<Vec<u8>> {

@@ -59,7 +59,7 @@ impl TlsKeys {
         if files.certificate.is_some() != files.key.is_some() {
             return Err(TlsError::Half);
         }
-        let loaded = Loaded::parse(&files, read_all(&files)?)?;
+        let loaded = Loaded::parse(&files, read_all(&files, None)?)?;
         Ok(Self(Arc::new(ArcSwap::from_pointee(loaded))))
     }
 
@@ -69,7 +69,7 @@ impl TlsKeys {
     /// As [`TlsKeys::load`]. What was read before stays in use.
     pub fn reload(&self) -> Result<bool, TlsError> {
         let former = self.loaded();
-        let bytes = read_all(&former.files)?;
+        let bytes = read_all(&former.files, Some(&former.bytes))?;
         if bytes == former.bytes {
             return Ok(false);
         }

@@ -1,6 +1,8 @@
 //! The files of certificates and authorities: missing, wrong, renewed, or opened again.
 
 use std::fs;
+use std::io::Write as _;
+use std::os::fd::AsRawFd as _;
 use std::time::SystemTime;
 
 use signpost_testkit::assert_contains;
@@ -134,4 +136,16 @@ fn a_replicas_certificate_is_checked_against_its_own_trust_at_any_time() {
     let mixed = TlsFiles { authority: foreign.files().authority, ..authority.files() };
     let problem = TlsKeys::load(mixed).expect("read").replica_problem();
     assert!(problem.expect("another authority").contains("do not accept it"));
+}
+
+#[test]
+fn a_key_that_came_through_a_pipe_stays_when_the_files_are_read_again() {
+    let authority = TestAuthority::new();
+    authority.keys(&["server.example"]);
+    let (reader, mut writer) = std::io::pipe().expect("a pipe");
+    writer.write_all(&fs::read(authority.files().key.unwrap()).unwrap()).expect("written");
+    drop(writer);
+    let key = Some(format!("/dev/fd/{}", reader.as_raw_fd()).into());
+    let keys = TlsKeys::load(TlsFiles { key, ..authority.files() }).expect("loaded");
+    assert!(!keys.reload().expect("nothing has changed"));
 }
