@@ -1,7 +1,7 @@
 //! Questions to one replica. Everything else goes through the client, which may ask another replica.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use itertools::Itertools as _;
@@ -50,12 +50,14 @@ impl Prober {
         let each = replicas.iter().map(async |replica| {
             // HTTP is tried first, so that an HTTP port gets no frame that it cannot read. A replica's port for
             // RocketMQ's protocol answers HTTP too, and names the right port.
+            let began = Instant::now();
             match self.get(replica, "/livez", PROTOCOL_PATIENCE).await {
                 Ok(answered) if answered.status != 200 && !has_told => {
                     Ok(Some(format!("{replica} answers: {}", answered.text())))
                 }
                 Ok(_) => Ok(None),
-                Err(_) if speaks_rocketmq(replica).await => {
+                // A stock name server closes the connection at once. A port that stays silent is not asked again.
+                Err(_) if began.elapsed() < PROTOCOL_PATIENCE && speaks_rocketmq(replica).await => {
                     let port = port_of(replica).parse::<u16>().unwrap_or(0);
                     let probably = match port.saturating_sub(REMOTING_ABOVE_HTTP) {
                         0 => String::new(),

@@ -24,13 +24,13 @@ use self::options::AccessAction;
 pub(crate) use self::options::{AccessArgs, ProofOptions, SecretKind};
 pub(crate) use self::proof::PreparedProof;
 use self::proof::present_kind;
-use crate::cli::target::Freshness;
+use crate::cli::target::{Freshness, before_write};
 use crate::failure::{Failure, OK};
 use crate::key_file;
 use crate::output::{self, Format};
 
 pub(crate) async fn run(options: &AccessArgs, format: Format) -> Result<u8, Failure> {
-    let client = options.target.admin_client()?;
+    let client = before_write(options.target.admin_client()?).await?;
     let said = |written, what| output::written(format, written, what);
     match &options.action {
         AccessAction::Status(freshness) => {

@@ -8,7 +8,7 @@ use signpost_client::{Client, ReadMode};
 use signpost_options::parse_host_port;
 
 pub(crate) use self::status::status;
-use super::target::Target;
+use super::target::{Target, before_write};
 use crate::failure::{Failure, OK, UNKNOWN};
 use crate::output::{self, Format, Table, cell};
 
@@ -86,6 +86,7 @@ pub(crate) async fn run(options: &ClusterArgs, format: Format) -> Result<u8, Fai
 async fn act(options: &ClusterArgs, format: Format) -> Result<u8, Failure> {
     let ClusterArgs { target, action } = options;
     let said = |written, what| output::written(format, written, what);
+    let admin = async || before_write(target.admin_client()?).await;
     match action {
         ClusterAction::Status => return status(target, format).await,
         ClusterAction::Members => {
@@ -115,19 +116,19 @@ async fn act(options: &ClusterArgs, format: Format) -> Result<u8, Failure> {
             said(written, format!("replica {id} is at {peer} from now on"))?;
         }
         ClusterAction::Promote { id } => {
-            let written = target.admin_client()?.promote_member(*id).await?.value;
+            let written = admin().await?.promote_member(*id).await?.value;
             said(written, format!("replica {id} is a voter"))?;
         }
         ClusterAction::Remove { id } => {
-            let written = target.admin_client()?.remove_member(*id).await?.value;
+            let written = admin().await?.remove_member(*id).await?.value;
             said(written, format!("replica {id} is removed"))?;
         }
         ClusterAction::Transfer { id } => {
-            let answer = target.admin_client()?.transfer_leadership(*id).await?.value;
+            let answer = admin().await?.transfer_leadership(*id).await?.value;
             output::answer(format, &answer, || format!("replica {id} leads\n"))?;
         }
         ClusterAction::Snapshot => {
-            let written = target.admin_client()?.snapshot().await?.value;
+            let written = admin().await?.snapshot().await?.value;
             said(written, "a snapshot is saved".to_owned())?;
         }
         ClusterAction::Alarms => {
@@ -139,11 +140,11 @@ async fn act(options: &ClusterArgs, format: Format) -> Result<u8, Failure> {
             output::answer(format, &alarms, || table.to_string())?;
         }
         ClusterAction::Release { kind } => {
-            let answer = target.admin_client()?.release_alarm(kind).await?.value;
+            let answer = admin().await?.release_alarm(kind).await?.value;
             output::answer(format, &answer, || format!("{kind} is released\n"))?;
         }
         ClusterAction::FinishUpgrade => {
-            let finished = target.admin_client()?.finish_upgrade().await?.value;
+            let finished = admin().await?.finish_upgrade().await?.value;
             output::answer(format, &finished, || {
                 let UpgradeFinished { index, cluster_version } = finished;
                 format!("the cluster's version is {cluster_version}, at index {index}\n")

@@ -9,7 +9,7 @@ use signpost_options::{Switch as _, parse_duration};
 
 use super::Cli;
 use super::history::author;
-use super::target::{Freshness, Target};
+use super::target::{Freshness, Target, before_write};
 use crate::failure::{Failure, OK};
 use crate::output::{self, Format, Table};
 use crate::units::exact_duration;
@@ -71,7 +71,7 @@ pub(crate) async fn run(options: &DrainArgs, format: Format) -> Result<u8, Failu
             output::answer(format, &list, || table(&list))?;
         }
         (Some(broker), None, None, true) => {
-            let ended = client.end_drain(broker).await?.value;
+            let ended = before_write(client).await?.end_drain(broker).await?.value;
             if !ended.changed {
                 let why = format!("{broker} is not drained: `signpost drain` lists those that are");
                 return Err(Failure::failed(why));
@@ -82,7 +82,7 @@ pub(crate) async fn run(options: &DrainArgs, format: Format) -> Result<u8, Failu
         (Some(broker), Some(duration), Some(reason), false) => {
             let for_ms = u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
             let drain = PutDrain { for_ms, reason: reason.clone(), force: options.force };
-            let begun = client.drain(broker, &drain).await?.value;
+            let begun = before_write(client).await?.drain(broker, &drain).await?.value;
             let (duration, index) = (exact_duration(duration), begun.index);
             let text = format!("{broker} is drained for {duration} (index {index})");
             output::answer(format, &begun, || text + "; stock producers follow within 30 s\n")?;

@@ -4,7 +4,7 @@ use clap::{Args, Subcommand};
 use signpost_client::types::{ElectMaster, GroupEntry, GroupMember};
 use signpost_options::Switch as _;
 
-use super::target::Target;
+use super::target::{Target, before_write};
 use crate::failure::{Failure, OK};
 use crate::output::{self, Format, Table, cell};
 
@@ -64,7 +64,7 @@ enum Action {
 }
 
 pub(crate) async fn run(options: &GroupsArgs, format: Format) -> Result<u8, Failure> {
-    let client = options.target.client()?;
+    let client = before_write(options.target.client()?).await?;
     let shown = match &options.action {
         None => {
             let list = client.groups().await?.value;

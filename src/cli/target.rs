@@ -28,7 +28,7 @@ pub(crate) struct Target {
     #[arg(long, global = true, value_name = "URL,…", value_delimiter = ',',
           default_value = DEV_REPLICAS, hide_default_value = true)]
     pub(crate) namesrv: Vec<String>,
-    /// How long a call may take, including all attempts at all replicas
+    /// How long one call may take, including all attempts at all replicas; a command may make several
     #[arg(long, global = true, value_name = "DURATION", default_value = "5s",
           value_parser = parse_duration)]
     pub(crate) timeout: Duration,
@@ -125,6 +125,18 @@ pub(crate) async fn other_topic(client: &Client, topic: &str) -> String {
         .filter(|(_, other)| other != topic)
         .map(|(_, other)| format!("; did you mean {other}?"))
         .unwrap_or_default()
+}
+
+/// Returns the client when it has found a replica that answers. A write is not repeated once it was sent, so at a
+/// frozen replica it would end with an unknown outcome. A read moves on to the next replica.
+pub(crate) async fn before_write(client: Client) -> Result<Client, Failure> {
+    if client.replicas().len() > 1
+        && let Err(error) = client.cluster_status().await
+        && error.problem().is_none()
+    {
+        return Err(error.into());
+    }
+    Ok(client)
 }
 
 impl Target {

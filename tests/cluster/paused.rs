@@ -87,3 +87,25 @@ async fn only_the_kept_is_left(cluster: &Cluster, keeper: &LeaseKeeper) {
     let status = keeper.status().borrow().clone();
     assert_eq!(status.registrations, 1, "it never had to register again: {status:?}");
 }
+
+/// Each command begins at a random replica.
+#[tokio::test]
+async fn commands_that_write_find_a_replica_that_is_not_paused() {
+    let mut cluster = Cluster::upgraded(Settings::default()).await;
+    let mut broker = cluster.registered_broker("a").await;
+    let (leader, others) = cluster.roles().await;
+    cluster.pause(others[0]).await;
+    let token = cluster.token_file(leader);
+    for _ in 0..5 {
+        for line in [
+            "drain a --for 1h --reason disk",
+            "drain a --end",
+            "access mode open",
+            "cluster snapshot",
+        ] {
+            cluster.signpost(&format!("{line} --token-file {}", token.display())).await.ok();
+        }
+    }
+    cluster.resume(others[0]);
+    broker.stop().await;
+}
