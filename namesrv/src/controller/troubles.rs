@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use signpost_api::{Explanation, Finding};
 use tokio::time::Instant;
 
 use super::calls::GroupState;
@@ -20,8 +19,6 @@ use crate::service::NameService;
 const WITHOUT_MASTER_FOR: Duration = Duration::from_secs(5);
 /// A slave has this long to catch up before the alarm is raised.
 const ONE_COPY_FOR: Duration = Duration::from_secs(60);
-/// How long an explanation waits for the leader. It is short, because topics are explained without a leader too.
-const PATIENCE: Duration = Duration::from_secs(1);
 
 /// The groups in trouble, by kind of alarm.
 #[derive(Debug, Default)]
@@ -101,38 +98,22 @@ fn is_master_stuck(tables: &RouteTables, name: &str, group: &Group) -> bool {
 }
 
 impl NameService {
-    /// Takes the groups whose master is known to be dead out of the brokers that serve a topic, and says why. A dead master
-    /// that nobody can replace stays in the routes until its lease ends, so only the leader knows of it.
-    pub(crate) async fn mind_dead_masters(
+    /// The groups among these broker names whose master is known to be dead, each with the reason. A dead master that
+    /// nobody can replace stays in the routes until its lease ends, so only the leader knows of it.
+    pub(crate) async fn dead_masters(
         self: &Arc<Self>,
-        explanation: &mut Explanation,
+        tables: &RouteTables,
+        names: &BTreeSet<String>,
         deadline: Instant,
-    ) {
-        let Explanation { writable, readable, findings, .. } = explanation;
-        let names: BTreeSet<String> = {
-            let tables = &self.reads.view_unchecked().tables;
-            let is_led_group =
-                |name: &&String| tables.group(name).is_some() && tables.has_master(name);
-            writable.iter().chain(readable.iter()).filter(is_led_group).cloned().collect()
-        };
+    ) -> Vec<(String, String)> {
+        let is_led_group = |name: &&String| tables.group(name).is_some() && tables.has_master(name);
+        let names: BTreeSet<String> = names.iter().filter(is_led_group).cloned().collect();
         if names.is_empty() {
-            return;
+            return Vec::new();
         }
-        let now = Instant::now();
-        let deadline = now + PATIENCE.min(deadline.saturating_duration_since(now) / 2);
-        for state in self.group_states(Some(names), deadline).await.unwrap_or_default() {
-            // Without an elected master, the one in the routes serves under another controller.
-            let Some(why) = state.group.master().and(state.why_no_master()) else { continue };
-            let name = state.name;
-            writable.retain(|broker| *broker != name);
-            readable.retain(|broker| *broker != name);
-            let detail = format!("{name} is still in the route, but {why}");
-            let finding =
-                Finding { cause: "group".to_owned(), broker: Some(name), detail, event: None };
-            findings
-                .retain(|other| (&other.cause, &other.broker) != (&finding.cause, &finding.broker));
-            findings.insert(0, finding);
-        }
-        findings.truncate(crate::history::FINDINGS_MAX);
+        let states = self.group_states(Some(names), deadline).await.unwrap_or_default();
+        // Without an elected master, the one in the routes serves under another controller.
+        let why = |state: &GroupState| state.group.master().and(state.why_no_master());
+        states.iter().filter_map(|state| Some((state.name.clone(), why(state)?))).collect()
     }
 }

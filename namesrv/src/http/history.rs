@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use signpost_api::EVENT_KINDS;
-use signpost_raft::blocking::run_blocking;
 use tokio::time::{Instant, sleep};
 
 use super::names::{self, Checked, Query, require};
@@ -58,10 +57,7 @@ fn filter_of<'q>(query: &'q Query<'_>) -> Checked<Filter<'q>> {
 pub(super) async fn explain(request: ApiRequest<String>) -> HttpResult {
     names::registered("topic", &request.path)?;
     let (topic, api) = (request.path.clone(), request.api.clone());
-    let left = |drain: &_| api.service.drains.left(drain);
     let deadline = request.deadline.at;
     let (view, headers) = request.view().await?;
-    let mut explanation = run_blocking(|| history::explain(&view.tables, &topic, left));
-    api.service.mind_dead_masters(&mut explanation, deadline).await;
-    Ok(headers.json(explanation))
+    Ok(headers.json(api.service.explain(&view.tables, &topic, deadline).await))
 }

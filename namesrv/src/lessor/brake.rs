@@ -132,7 +132,7 @@ impl Brake {
         self.forget_old_removals(now);
         let lost = self.removed.values().filter(|removal| removal.is_expiry).count();
         MissingShare {
-            missing: lost + leases.missing(now),
+            missing: lost + leases.missing(now).count(),
             registered: self.removed.len() + leases.len(),
         }
     }

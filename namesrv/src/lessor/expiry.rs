@@ -7,14 +7,17 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream;
+use itertools::Itertools as _;
 use signpost_raft::machine::{Index, Term};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use super::brake::BrakeVerdict;
+use super::leases::Leases;
 use super::{Lessor, LessorState};
 use crate::access::ACCESS_VERSION;
 use crate::alarms::MASS_EXPIRY;
+use crate::answers::name_some;
 use crate::log::{ProposeError, Role, Round};
 use crate::machine::{View, wall_clock_ms};
 use crate::routes::command::{BrokerKey, Expire, ExpiryCause, RouteCommand, RouteOutcome};
@@ -108,7 +111,7 @@ impl Lessor {
         cause: ExpiryCause,
     ) -> Vec<(BrokerKey, Index)> {
         let verdict = state.brake.judge(&state.leases, Instant::now());
-        self.report_brake(verdict);
+        self.report_brake(verdict, &state.leases);
         if !verdict.allows_removal() {
             return Vec::new();
         }
@@ -175,7 +178,7 @@ impl Lessor {
         released || cleared
     }
 
-    fn report_brake(&self, verdict: BrakeVerdict) {
+    fn report_brake(&self, verdict: BrakeVerdict, leases: &Leases) {
         let detail = match verdict {
             BrakeVerdict::Allowed => return,
             BrakeVerdict::Engaged(share) => {
@@ -205,6 +208,12 @@ impl Lessor {
                 return;
             }
         };
-        self.alarms.raise(MASS_EXPIRY, detail);
+        let routed = leases.missing(Instant::now()).map(|key| &*key.name).dedup();
+        let routed =
+            name_some(routed).map(|names| format!("; missing, but still in the routes: {names}"));
+        self.alarms.raise(
+            MASS_EXPIRY,
+            detail + &routed.filter(|_| !verdict.allows_removal()).unwrap_or_default(),
+        );
     }
 }

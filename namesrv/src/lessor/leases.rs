@@ -287,11 +287,11 @@ impl Leases {
         Some(EndedLease { key: key.clone(), ttl: lease.ttl })
     }
 
-    /// How many brokers have not renewed for more than half their ttl, or have lost their process.
-    pub(super) fn missing(&self, now: Instant) -> usize {
+    /// The brokers that have not renewed for more than half their ttl, or have lost their process.
+    pub(super) fn missing(&self, now: Instant) -> impl Iterator<Item = &BrokerKey> {
         let is_missing =
-            |lease: &&Lease| lease.process_ended || lease.deadline < now + lease.ttl / 2;
-        self.by_key.values().filter(is_missing).count()
+            move |lease: &Lease| lease.process_ended || lease.deadline < now + lease.ttl / 2;
+        self.by_key.iter().filter(move |(_, lease)| is_missing(lease)).map(|(key, _)| key)
     }
 }
 

@@ -20,6 +20,7 @@ mod leases;
 mod planted;
 mod state;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -38,7 +39,7 @@ use crate::errors::{ServiceError, Unavailable};
 use crate::log::{Log, ReadRounds, Round};
 use crate::machine::PublishedTables;
 use crate::routes::changes::Changes;
-use crate::routes::command::BrokerKey;
+use crate::routes::command::{BrokerKey, BrokerName};
 use crate::routes::tables::RouteTables;
 
 /// The longest time between two background read-index rounds.
@@ -309,6 +310,16 @@ impl Lessor {
     pub(crate) fn left_ms(&self, keys: &[BrokerKey]) -> Vec<Option<u64>> {
         let (state, now) = (self.state.lock(), Instant::now());
         keys.iter().map(|key| state.leases.left(key, now).map(milliseconds)).collect()
+    }
+
+    /// The broker names whose master is missing, while the brake keeps it in the routes. Only the leader knows them.
+    pub(crate) fn kept_by_brake(&self) -> BTreeSet<BrokerName> {
+        let state = self.state.lock();
+        if !state.brake.holds() {
+            return BTreeSet::new();
+        }
+        let masters = state.leases.missing(Instant::now()).filter(|key| key.id == 0);
+        masters.map(|key| key.name.clone()).collect()
     }
 
     /// The number of leases, and whether the brake holds.

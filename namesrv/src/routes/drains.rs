@@ -3,12 +3,13 @@
 //! A drain is a row of its own, and the queues' rows stay as they are. So no registration, expiry or restart ends it,
 //! and afterwards each queue has the permission that it had.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use signpost_raft::machine::Index;
 use signpost_remoting::perm::WRITE;
 
-use super::command::{Caller, DrainChange, QueueConfig, Refusal, RouteOutcome};
+use super::command::{BrokerName, Caller, DrainChange, QueueConfig, Refusal, RouteOutcome};
 use super::kv::ORDER_TOPIC_CONFIG;
 use super::row::{Drain, Name, Row};
 use super::tables::RouteTables;
@@ -37,12 +38,19 @@ impl RouteTables {
             && self.has_master(broker)
     }
 
-    /// The topics for which this broker is the only one that accepts messages.
-    pub(crate) fn written_only_to<'t>(&'t self, broker: &'t str) -> impl Iterator<Item = &'t Name> {
+    /// The topics for which this broker is the only one that accepts messages, apart from those that are `missing`.
+    pub(crate) fn written_only_to<'t>(
+        &'t self,
+        broker: &'t str,
+        missing: &BTreeSet<BrokerName>,
+    ) -> impl Iterator<Item = &'t Name> {
         self.topics_of(broker).filter(move |topic| {
             let queues = self.topic(topic).into_iter().flat_map(|row| &row.queues);
             let takers = queues.filter(|(name, row)| self.takes_messages(name, &row.queues));
-            takers.map(|(name, _)| &**name).eq([broker])
+            takers
+                .map(|(name, _)| &**name)
+                .filter(|name| *name == broker || !missing.contains(*name))
+                .eq([broker])
         })
     }
 

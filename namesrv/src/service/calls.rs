@@ -292,6 +292,7 @@ impl NameService {
             Request::SupportedVersion => SUPPORTED_VERSION.into(),
             Request::ReplicaState => self.replica_state().into(),
             Request::LeasesLeft(keys) => self.lessor.left_ms(&keys).into(),
+            Request::KeptByBrake => self.lessor.kept_by_brake().into(),
             Request::ReplicaAccess { forget } => self.access.report(forget).into(),
 
             Request::AddMember { id, peer } => {

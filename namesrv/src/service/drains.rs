@@ -65,8 +65,7 @@ impl NameService {
         self.require_finished_upgrade()?;
         let view = self.published.load();
         if begin.is_some() && !force {
-            let with_order_conf = self.config.order_message_enable;
-            run_blocking(|| refuse_unsafe_drain(&view.tables, &broker, with_order_conf))?;
+            run_blocking(|| self.refuse_unsafe_drain(&view.tables, &broker))?;
         }
         let change = match begin {
             Some((for_ms, reason)) => DrainChange::Begin { for_ms, reason },
@@ -118,29 +117,38 @@ impl NameService {
             Err(error) => tracing::debug!(%error, "the time of a drain was not written down"),
         }
     }
-}
 
-/// Refuses a drain after which producers could not send to a topic at all, or would still send to this broker. The
-/// error names both, because forcing the drain overrides both.
-pub(crate) fn refuse_unsafe_drain(
-    tables: &RouteTables,
-    broker: &str,
-    with_order_conf: bool,
-) -> Result<(), ServiceError> {
-    let mut reasons = Vec::new();
-    let last = tables.written_only_to(broker).filter(|topic| !is_of_brokers(tables, topic));
-    if let Some(topics) = name_some(last.map(AsRef::as_ref)) {
-        reasons.push(format!(
-            "{broker} has the last writable queues of {topics}: create queues on another broker \
-             first, or force the drain, and sends will fail"
-        ));
+    /// Refuses a drain after which producers could not send to a topic at all, or would still send to this broker. The
+    /// error names both, because forcing the drain overrides both.
+    pub(crate) fn refuse_unsafe_drain(
+        &self,
+        tables: &RouteTables,
+        broker: &str,
+    ) -> Result<(), ServiceError> {
+        let (with_order_conf, missing) =
+            (self.config.order_message_enable, self.lessor.kept_by_brake());
+        let mut reasons = Vec::new();
+        let last =
+            tables.written_only_to(broker, &missing).filter(|topic| !is_of_brokers(tables, topic));
+        if let Some(topics) = name_some(last.map(AsRef::as_ref)) {
+            reasons.push(format!(
+                "{broker} has the last writable queues of {topics}: create queues on another broker \
+                 first, or force the drain, and sends will fail"
+            ));
+        }
+        let is_pinned = |topic: &&Name| tables.is_pinned_to(topic, broker, with_order_conf);
+        if let Some(topics) =
+            name_some(tables.topics_of(broker).filter(is_pinned).map(AsRef::as_ref))
+        {
+            reasons.push(format!(
+                "{broker} is in the order configuration or static mapping of {topics}, so \
+                 producers would still send to it: take it out there first, or force the drain"
+            ));
+        }
+        if reasons.is_empty() {
+            Ok(())
+        } else {
+            Err(Unavailable::Refused(reasons.join("; ")).into())
+        }
     }
-    let is_pinned = |topic: &&Name| tables.is_pinned_to(topic, broker, with_order_conf);
-    if let Some(topics) = name_some(tables.topics_of(broker).filter(is_pinned).map(AsRef::as_ref)) {
-        reasons.push(format!(
-            "{broker} is in the order configuration or static mapping of {topics}, so \
-             producers would still send to it: take it out there first, or force the drain"
-        ));
-    }
-    if reasons.is_empty() { Ok(()) } else { Err(Unavailable::Refused(reasons.join("; ")).into()) }
 }

@@ -13,6 +13,7 @@
 //! | `doubt` | why a signature does not count, in the words of a refusal |
 //! | `access_calls`, `access_changes` | changes of access control: what callers ask for, and what the leader does |
 //! | `drains` | drains begin and end, and their time is counted |
+//! | `explain` | adds what only the leader knows to the explanation of a topic |
 //! | `overview` | the state of all replicas, for the console |
 //! | `upgrade` | the end of a rolling upgrade |
 //! | `background` | starts the background tasks; tells leases and waiting reads what has changed in the tables |
@@ -28,6 +29,7 @@ mod calls;
 mod catch_up;
 mod doubt;
 mod drains;
+mod explain;
 pub(crate) mod forwarding;
 mod moved;
 pub(crate) mod overview;
@@ -46,7 +48,7 @@ use tokio_util::sync::CancellationToken;
 pub(crate) use self::access::AccessControl;
 pub(crate) use self::calls::AdmittedCaller;
 pub(crate) use self::doubt::Doubt;
-pub(crate) use self::drains::{DrainClocks, refuse_unsafe_drain};
+pub(crate) use self::drains::DrainClocks;
 pub use self::forwarding::call_handler;
 pub(crate) use self::forwarding::explain_old_leader;
 pub(crate) use self::upgrade::SUPPORTED_VERSION;

@@ -111,6 +111,9 @@ pub(crate) enum Request {
     ReplicaState,
     /// Asks how many milliseconds are left of the leases of these brokers.
     LeasesLeft(Vec<BrokerKey>),
+    /// Asks which missing masters the mass-expiry brake keeps in the routes. The asking replica has checked the caller's
+    /// right to read.
+    KeptByBrake,
 }
 
 /// A renewal, and who asks for it. Only `AdmittedCaller::renewal` makes one.
@@ -144,6 +147,7 @@ pub(crate) enum Answer {
     Dialled(Vec<Dialled>),
     ReplicaState(ReplicaState),
     LeasesLeft(Vec<Option<u64>>),
+    KeptByBrake(BTreeSet<BrokerName>),
 }
 
 impl Request {
@@ -207,6 +211,7 @@ impl Request {
             Self::Left(_)
             | Self::CallableAt(..)
             | Self::Groups(_)
+            | Self::KeptByBrake
             | Self::HeardOfGroups(_)
             | Self::DialMasters(_)
             | Self::ConnectionStates(_)

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use signpost_namesrv::fake_log::{Decision, Proposals, mapping, put_kv, registration};
-use signpost_namesrv::routes::command::{DrainChange, RouteCommand};
+use signpost_namesrv::routes::command::{DrainChange, Register, RouteCommand};
 use tokio::time::{Instant, sleep};
 
 use crate::fixture::{Reply, TestApi};
@@ -81,6 +81,25 @@ async fn the_last_writable_queues_of_a_topic_are_drained_only_by_force() {
         assert_eq!(api.delete("/v1/drains/broker-b").await.json()["changed"], changed);
     }
     assert_eq!(perms(&api).await, [4, 6]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn missing_brokers_that_the_brake_keeps_in_the_routes_do_not_count_as_writable() {
+    let api = pair().await;
+    drain(&api, "broker-b", 600_000).await;
+    for name in ["m1", "m2", "m3", "m4", "m5", "m6"] {
+        let register = Register { lease_ttl_ms: 10_000, ..registration(name, 1, &["T", "U"]) };
+        api.log.apply(RouteCommand::Register(register));
+    }
+    assert_eq!(api.get("/v1/explain/U").await.json()["writable"][0], "m1");
+    sleep(Duration::from_secs(30)).await;
+    let alarms = api.get("/v1/alarms").await.text;
+    assert!(alarms.contains("still in the routes: m1, m2, m3, m4, m5 and 1 more"), "{alarms}");
+    let explained = api.get("/v1/explain/U").await.json();
+    assert_eq!(explained["writable"], serde_json::json!([]), "{explained}");
+    assert_eq!(explained["findings"][0]["cause"], "broker-missing", "{explained}");
+    let refused = drain(&api, "broker-a", 60_000).await;
+    assert!(refused.problem().detail.contains("last writable queues of T:"), "{refused:?}");
 }
 
 #[tokio::test(start_paused = true)]

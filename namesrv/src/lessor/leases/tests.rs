@@ -114,20 +114,20 @@ fn a_later_epoch_replaces_a_lease_and_an_earlier_one_does_not() {
 #[test]
 fn a_broker_whose_process_is_gone_is_missing_at_once_until_it_renews() {
     let (mut leases, start) = table(&["a", "b"]);
-    assert_eq!(leases.missing(start), 0);
+    assert_eq!(leases.missing(start).count(), 0);
     leases.set_process_ended(&master("b"), 6, true);
     leases.set_process_ended(&master("c"), 7, true);
-    assert_eq!(leases.missing(start), 0, "another epoch, and nobody");
+    assert_eq!(leases.missing(start).count(), 0, "another epoch, and nobody");
     leases.set_process_ended(&master("a"), 7, true);
-    assert_eq!(leases.missing(start), 1);
+    assert_eq!(leases.missing(start).count(), 1);
     assert!(leases.renew(&master("a"), 7, TTL, start));
-    assert_eq!(leases.missing(start), 0);
+    assert_eq!(leases.missing(start).count(), 0);
     leases.set_process_ended(&master("a"), 7, true);
     leases.confirm(2, start, start);
-    assert_eq!(leases.missing(start), 0, "in a new term everything is told anew");
+    assert_eq!(leases.missing(start).count(), 0, "in a new term everything is told anew");
     leases.set_process_ended(&master("a"), 7, true);
     leases.set_process_ended(&master("a"), 7, false);
-    assert_eq!(leases.missing(start), 0, "it has a connection after all");
+    assert_eq!(leases.missing(start).count(), 0, "it has a connection after all");
 }
 
 #[test]

@@ -73,7 +73,7 @@ impl ConsoleAction {
         match self {
             Self::PutTopic => plans::put_topic(fields, tables),
             Self::DeleteTopic => plans::delete_topic(fields, tables),
-            Self::Drain => plans::drain(fields, tables, service.config.order_message_enable),
+            Self::Drain => plans::drain(fields, tables, service),
             Self::EndDrain => plans::end_drain(fields, tables),
             Self::ReleaseAlarm => plans::release(fields, &caller.alarms(service.deadline()).await?),
             Self::Transfer => plans::transfer(fields, &service.status()),

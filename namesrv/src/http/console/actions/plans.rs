@@ -19,7 +19,7 @@ use crate::http::topics::queue_changes;
 use crate::log::Status;
 use crate::routes::RouteTables;
 use crate::routes::command::QueueConfig;
-use crate::service::refuse_unsafe_drain;
+use crate::service::NameService;
 use crate::topics::{changed_queues, pending, system, told_of_deletion};
 
 /// What an action would do in the current state.
@@ -207,7 +207,7 @@ pub(super) fn drain_form(fields: &Fields) -> Html {
     }
 }
 
-pub(super) fn drain(fields: &Fields, tables: &RouteTables, with_order_conf: bool) -> Checked<Plan> {
+pub(super) fn drain(fields: &Fields, tables: &RouteTables, service: &NameService) -> Checked<Plan> {
     let (broker, reason) = (fields.text("broker"), fields.text("reason").trim());
     let broker = if tables.broker(broker).is_some() { broker } else { broker.trim() };
     names::registered("broker", broker)?;
@@ -221,7 +221,7 @@ pub(super) fn drain(fields: &Fields, tables: &RouteTables, with_order_conf: bool
     }
     tables.require_finished_upgrade()?;
     let force = fields.given("force").is_some();
-    let refusal = run_blocking(|| refuse_unsafe_drain(tables, broker, with_order_conf)).err();
+    let refusal = run_blocking(|| service.refuse_unsafe_drain(tables, broker)).err();
     let preview = html! {
         p {
             "For " b { (duration(for_ms)) } " producers will send nothing to " b { (name(broker)) } "."

@@ -102,9 +102,7 @@ pub(super) async fn explain(request: &PageRequest) -> PageResult {
 }
 
 pub(super) async fn explanation(request: &PageRequest, tables: &RouteTables, topic: &str) -> Html {
-    let left = |drain: &_| request.api.service.drains.left(drain);
-    let mut found = run_blocking(|| history::explain(tables, topic, left));
-    request.api.service.mind_dead_masters(&mut found, request.soon()).await;
+    let found = request.api.service.explain(tables, topic, request.soon()).await;
     let brokers = |names: &[String]| {
         html! {
             @if names.is_empty() { b { "no broker" } } @else { (some_names(names.iter(), 5)) }
