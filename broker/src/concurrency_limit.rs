@@ -11,7 +11,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::refused::Refused;
 
-/// How often a waiting request looks for a free turn that nobody has told it of.
+/// How often a waiting request looks for a free turn. The notice of that turn may have gone to a request that is not polled.
 const LOOK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Limits how many requests run at the same time and how many wait. Further requests are refused as busy.

@@ -179,7 +179,7 @@ impl Lessor {
     }
 
     fn report_brake(&self, verdict: BrakeVerdict, leases: &Leases) {
-        let detail = match verdict {
+        let mut detail = match verdict {
             BrakeVerdict::Allowed => return,
             BrakeVerdict::Engaged(share) => {
                 let (missing, registered) = (share.missing, share.registered);
@@ -209,11 +209,9 @@ impl Lessor {
             }
         };
         let routed = leases.missing(Instant::now()).map(|key| &*key.name).dedup();
-        let routed =
-            name_some(routed).map(|names| format!("; missing, but still in the routes: {names}"));
-        self.alarms.raise(
-            MASS_EXPIRY,
-            detail + &routed.filter(|_| !verdict.allows_removal()).unwrap_or_default(),
-        );
+        if let Some(names) = name_some(routed).filter(|_| !verdict.allows_removal()) {
+            detail += &format!("; missing, but still in the routes: {names}");
+        }
+        self.alarms.raise(MASS_EXPIRY, detail);
     }
 }

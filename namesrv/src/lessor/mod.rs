@@ -286,7 +286,8 @@ impl Lessor {
         if changes.registrations.is_empty() && !changes.everything {
             return;
         }
-        // At the last confirmed round these changes were not committed yet. Up to one interval between rounds is no lag.
+        // These changes were committed after the last confirmed round began. A round is normally up to one interval old,
+        // so only the time beyond that counts as lag.
         let lag = self.rounds.quorum_age().unwrap_or(Duration::MAX).saturating_sub(ROUND_INTERVAL);
         self.state.lock().observe(changes, tables, lag, Instant::now());
     }
