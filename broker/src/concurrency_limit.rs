@@ -89,7 +89,7 @@ mod tests {
         assert!(limit.run(&tasks, move || Ok(released.recv())).now_or_never().is_none());
         let mut waiting = pin!(limit.run(&tasks, || Ok(())));
         assert!(poll!(waiting.as_mut()).is_pending());
-        let refused = limit.run(&tasks, || Ok(())).await.unwrap_err();
+        let refused = limit.run(&tasks, || Ok(())).now_or_never().expect("at once").unwrap_err();
         assert_eq!((refused.code, limit.taken()), (response::SYSTEM_BUSY, 2));
         drop(release);
         waiting.await.unwrap();
