@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use signpost_raft::disk::simulated::SimulatedDisk;
 use signpost_raft::replica::ProposeError;
 use signpost_testkit::wait::{throughout, until_seen};
 use tokio::time::Instant;
@@ -100,6 +101,18 @@ async fn a_follower_whose_disk_hangs_does_not_keep_the_requests_that_the_leader_
     until("the leader retries on new connections", || abandoned_connections(address) >= 4).await;
     drop((lead, other));
     until("only one append still waits", || abandoned_connections(address) <= 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_replica_whose_disk_hangs_does_not_keep_the_attempts_to_add_it() {
+    let (cluster, nodes) = Cluster::of([1]).simulated().await;
+    let disk = SimulatedDisk::new(2);
+    let (_hung, address) = cluster.start_joining(2, disk.clone()).await;
+    disk.set_sync_latency(Some(STUCK));
+    let given_up = until("the leader gives an attempt up", || abandoned_connections(&address) > 0);
+    tokio::join!(nodes[0].replica.add_learner(2, address.clone(), soon()), given_up).0.ok();
+    drop(nodes);
+    until("no attempt still waits", || abandoned_connections(&address) == 0).await;
 }
 
 /// How many connections to this address only the caller has closed (TCP's state CLOSE_WAIT).
