@@ -150,9 +150,8 @@ impl<C: Clone> Clients<C> {
         });
         let mut changed = Vec::new();
         self.consumers.retain(|name, group| {
-            let left = group.members.iter().filter(|(at, member)| leaves(true, name, **at, member));
-            let left: Vec<u64> = left.map(|(number, _)| *number).collect();
-            let left: Vec<_> = left.iter().filter_map(|at| group.members.remove(at)).collect();
+            let left = group.members.extract_if(.., |at, member| leaves(true, name, *at, member));
+            let left: Vec<_> = left.map(|(_, member)| member).collect();
             self.free_bytes += left.len() * MEMBER_BYTES;
             if group.members.is_empty() {
                 self.free_bytes += group.bytes;
@@ -204,7 +203,7 @@ impl<C: Clone> Clients<C> {
         self.producers.get(group).map(shown)
     }
 
-    /// All producers, by group. `began_ms` is the wall-clock time at which the broker's own clock began.
+    /// All producers, by group. `began_ms` is the wall-clock time at which the broker's own clock read 0.
     pub(crate) fn all_producers(&self, began_ms: i64) -> BTreeMap<String, Vec<ProducerInfo>> {
         let info = |GroupClient { shown, seen_ms, .. }: &GroupClient<C>| ProducerInfo {
             client_id: shown.client_id.clone(),

@@ -138,7 +138,8 @@ pub struct BrokerConfig {
     #[arg(long, value_name = "N", default_value = "64",
           value_parser = clap::value_parser!(u32).range(1..=1024))]
     pub reads_at_once: u32,
-    /// The maximum number of reads, running and queued together; further ones are answered SYSTEM_BUSY
+    /// The maximum number of reads, running and queued together; further ones are answered SYSTEM_BUSY.
+    /// A query for the first offset of a new group gets no answer then
     #[arg(long, value_name = "N", default_value = "10000", value_parser = count(1..))]
     pub reads_max: usize,
     /// The maximum number of pulls that wait for messages; further ones are told to retry soon (FLOW_CONTROL)

@@ -13,7 +13,7 @@ use signpost_remoting::response;
 
 use crate::names;
 use crate::refused::Refused;
-use crate::table_file::{Table, TableFile, TableVersion};
+use crate::table_file::{Table, TableFile, TableVersion, change_in_task};
 
 /// The maximum number of retries, and queues of a retry topic, that a group may have.
 const SETTING_MAX: i32 = 1024;
@@ -62,7 +62,7 @@ impl Groups {
     }
 
     /// A group's settings, created with RocketMQ's defaults if there are none.
-    pub(crate) async fn ensure(&self, name: &str) -> Result<SubscriptionGroup, Refused> {
+    pub(crate) async fn ensure(self: &Arc<Self>, name: &str) -> Result<SubscriptionGroup, Refused> {
         if let Some(known) = self.get(name) {
             return Ok(known);
         }
@@ -70,7 +70,8 @@ impl Groups {
         if name == TOOLS_GROUP {
             return Ok(made);
         }
-        self.put(made, false).await
+        let this = Arc::clone(self);
+        change_in_task(async move { this.put(made, false).await }).await
     }
 
     /// Creates or changes a group's settings.
@@ -121,12 +122,20 @@ impl Groups {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::table_file::tests::assert_unpolled_change_blocks_no_other;
+
+    #[tokio::test]
+    async fn a_frozen_client_does_not_keep_others_from_making_groups() {
+        let directory = tempfile::tempdir().unwrap();
+        let groups = Arc::new(Groups::open(directory.path().join("groups.json"), 9).unwrap());
+        assert_unpolled_change_blocks_no_other(&groups.file, |name| groups.ensure(name)).await;
+    }
 
     #[tokio::test]
     async fn groups_are_made_once_changed_and_bounded() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("groups.json");
-        let groups = Groups::open(path.clone(), 2).unwrap();
+        let groups = Arc::new(Groups::open(path.clone(), 2).unwrap());
         assert_eq!(groups.ensure("g").await, Ok(SubscriptionGroup::named("g")));
         let strict = SubscriptionGroup { retry_max_times: 2, ..SubscriptionGroup::named("g") };
         groups.set(strict.clone()).await.unwrap();

@@ -48,7 +48,7 @@ pub(crate) struct OffsetTable {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     resets: BTreeMap<String, BTreeMap<i32, i64>>,
     /// Queues whose group was told of a reset and has not pulled since. Its reports are still ignored, also after a restart
-    /// or a failover. They would undo the reset if the member then ended.
+    /// or a failover. Otherwise a member could report its former offset and then exit, which would undo the reset.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pauses: BTreeMap<String, BTreeMap<i32, Pause>>,
 }
@@ -280,11 +280,8 @@ impl Offsets {
         let (count, text, outcome) = {
             let mut state = self.state.lock();
             let text = std::mem::take(&mut state.dirty).then(|| serde_json::to_vec(&state.table));
-            (
-                if text.is_some() { state.count } else { 0 },
-                text,
-                std::mem::take(&mut state.next_write),
-            )
+            let count = if text.is_some() { state.count } else { 0 };
+            (count, text, std::mem::take(&mut state.next_write))
         };
         let wrote = text.map_or(Ok(()), |text| crate::durable::write_file(&self.path, &text?));
         if let Err(error) = &wrote {
@@ -293,6 +290,11 @@ impl Offsets {
         }
         outcome.set(wrote.map_err(|error| format!("offsets not stored: {error}"))).ok();
         PAUSE_PER_OFFSET * count as u32
+    }
+
+    /// Whether the file lacks a change.
+    pub(crate) fn is_unsaved(&self) -> bool {
+        self.state.lock().dirty
     }
 
     /// How often offsets were forgotten or reset.
@@ -324,8 +326,8 @@ impl Offsets {
         }
     }
 
-    /// Lowers each offset and reset to the end of its queue, and returns whether any was beyond it. That must be on disk
-    /// before the queue grows: after a crash the former offset would look right.
+    /// Lowers each offset and reset to the end of its queue, and returns whether any was beyond it. The lowered offsets must
+    /// be on disk before the queue grows. Otherwise a start after a crash would find the former offset inside the queue.
     pub(crate) fn limit(&self, reader: &Reader) -> bool {
         let (state, mut is_lowered) = (&mut *self.state.lock(), false);
         for (key, queues) in state.table.offset_table.iter_mut().chain(&mut state.table.resets) {

@@ -134,6 +134,11 @@ pub(crate) async fn run(
     service.tasks.wait().await;
     stop_offsets.cancel();
     offsets_writer.join_all().await;
+    if exit.is_clean() && service.offsets.is_unsaved() {
+        let why =
+            "stopped, but the consumer offsets could not be written: groups may get messages again";
+        exit = Exit::Failed(why.to_owned());
+    }
     close(service).await;
     tracing::info!(reason = %exit, "broker stopped");
     exit

@@ -161,7 +161,7 @@ impl Schedule {
             (Some(then), _) if is_before(then) => by_wall_clock(then),
             // An earlier release stored it, and used the wall clock.
             (_, 0) => by_wall_clock(self.started),
-            // This process stored it, also if the log was cut below the end that it had at the start.
+            // This process stored it. Its offset may lie below `started.log_end`, because the log may have been cut since.
             (Some(_), since_ms) => since_ms,
             // The clock may have lost the last minute before a reboot.
             (_, since_ms) if is_before(self.started) => since_ms.min(self.started.clock_ms),
@@ -274,7 +274,7 @@ impl Service {
             }
             let offset = message.queue_offset;
             match self.redeliver(message) {
-                // The next pass begins with this message, so a later one that is stored now would come twice.
+                // The next pass begins with this message, so any later message that is stored now would be stored twice.
                 Err(_) if !handed_over.is_empty() => {
                     (next_due, reached) = (Some(due), offset);
                     break;

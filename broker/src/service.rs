@@ -31,7 +31,7 @@ use crate::schedule::Schedule;
 use crate::store::read::Reader;
 use crate::store::{Store, StoreError};
 use crate::topic_changes::TopicChanges;
-use crate::topics::{Topic, TopicFile, TopicTable, topic_of};
+use crate::topics::{Topic, TopicFile};
 
 /// The state of a running broker.
 pub(crate) struct Service {
@@ -46,13 +46,13 @@ pub(crate) struct Service {
     /// A consumer that is more than this many bytes behind the end of the log is served by a slave. `None` means that only
     /// masters are suggested.
     pub(crate) slave_reads_behind: Option<u64>,
-    pub(crate) topics: TopicFile,
+    pub(crate) topics: Arc<TopicFile>,
     pub(crate) attributes: TopicAttributes,
     pub(crate) deletions: Deletions,
     pub(crate) name_cluster: NameCluster,
     /// Locked while a topic is being created, changed or deleted, so that this happens in order.
     pub(crate) topic_changes: AsyncMutex<TopicChanges>,
-    pub(crate) groups: Groups,
+    pub(crate) groups: Arc<Groups>,
     pub(crate) offsets: Arc<Offsets>,
     /// All connections of clients, by their ids.
     pub(crate) connections: Mutex<BTreeMap<u64, Connection>>,
@@ -120,17 +120,6 @@ impl Service {
         change: impl FnOnce(&Offsets) -> Result<(), Refused>,
     ) -> Result<(), Refused> {
         self.topics.block_removal(topic).map_or(Ok(()), |_removal_blocked| change(&self.offsets))
-    }
-
-    /// A topic that a consumer group needs, created with this many queues if it does not exist.
-    pub(crate) async fn ensure_topic(&self, topic: &str, queues: u32) -> Result<Topic, Refused> {
-        if let Some(known) = self.topics.get(topic) {
-            return Ok(known);
-        }
-        let made = topic_of(queues.max(1), perm::READ | perm::WRITE);
-        let decide =
-            |table: &TopicTable| Ok((!table.topics.contains_key(topic)).then(|| made.clone()));
-        Ok(self.topics.change(topic, decide).await?.unwrap_or(made))
     }
 
     /// Refuses messages and changes of topics while the broker is stopping, or its group cannot take them. Producers

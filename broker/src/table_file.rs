@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use signpost_client::types::DataVersion;
 use signpost_remoting::{body, response};
 use tokio::sync::Mutex;
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::refused::Refused;
 use crate::required_tables::{give_up, missing};
@@ -273,6 +274,15 @@ impl<T: Table> Written<T> {
     }
 }
 
+/// Runs a change in a task of its own, which ends when the caller stops waiting. A connection does not poll its requests
+/// while its client reads no answers. If such a request waited for a table itself, it would get the lock and keep it.
+pub(crate) async fn change_in_task<R: Send + 'static>(
+    change: impl Future<Output = Result<R, Refused>> + Send + 'static,
+) -> Result<R, Refused> {
+    let task = AbortOnDropHandle::new(tokio::spawn(change));
+    task.await.map_err(|panic| Refused::system(panic.to_string()))?
+}
+
 fn changes_of(path: &Path) -> PathBuf {
     path.with_extension("changes")
 }
@@ -341,4 +351,4 @@ pub(crate) fn write<T: Serialize>(path: &Path, table: &T) -> io::Result<u64> {
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

@@ -89,7 +89,7 @@ impl TopicChanges {
     }
 
     /// Gives up the unfinished deletions that the name cluster did not list as pending when it was `asked`, and returns
-    /// their topics. They count as made. So a request that arrives late cannot delete the messages that follow.
+    /// their topics. Each is recorded as made, so that a late request for it cannot delete newer messages.
     pub(crate) fn abandon_deletions(
         &mut self,
         cluster: &str,

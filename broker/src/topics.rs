@@ -22,7 +22,7 @@ use crate::config::BrokerConfig;
 use crate::names::{self, TRACE_TOPIC};
 use crate::refused::Refused;
 use crate::store::SCHEDULE_TOPIC;
-use crate::table_file::{Table, TableFile, TableVersion, Version as _};
+use crate::table_file::{Table, TableFile, TableVersion, Version as _, change_in_task};
 
 /// A topic as `topics.json` and the log store it. This is not the type of the HTTP API, so that a change of the API
 /// cannot change the files.
@@ -218,6 +218,25 @@ impl TopicFile {
         self.file.change(name, decide, self.report(name)).await
     }
 
+    /// A topic that a consumer group needs, created with this many queues if it does not exist.
+    pub(crate) async fn ensure(
+        self: &Arc<Self>,
+        name: &str,
+        queues: u32,
+    ) -> Result<Topic, Refused> {
+        if let Some(known) = self.get(name) {
+            return Ok(known);
+        }
+        let (this, name) = (Arc::clone(self), name.to_owned());
+        let made = topic_of(queues.max(1), perm::READ | perm::WRITE);
+        change_in_task(async move {
+            let decide =
+                |table: &TopicTable| Ok((!table.topics.contains_key(&name)).then(|| made.clone()));
+            Ok(this.change(&name, decide).await?.unwrap_or(made))
+        })
+        .await
+    }
+
     /// Removes a topic. When this returns, all messages that were on their way to it have been handed to the store.
     pub(crate) async fn remove(&self, name: &str) -> Result<(), Refused> {
         self.file.change(name, |_| Ok(None), self.report(name)).await?;
@@ -236,6 +255,11 @@ impl TopicFile {
             table.add_system_topics(config);
         };
         self.file.replace(change).await
+    }
+
+    /// Waits until the changes that have begun are written.
+    pub(crate) async fn wait_for_changes(&self) {
+        self.file.between_changes(|_| ()).await;
     }
 
     /// Reports a topic again, as it is now.
@@ -278,6 +302,7 @@ mod tests {
 
     use super::*;
     use crate::config::tests::config;
+    use crate::table_file::tests::assert_unpolled_change_blocks_no_other;
 
     fn table(config: &BrokerConfig) -> TopicTable {
         let mut table = TopicTable::default();
@@ -317,6 +342,15 @@ mod tests {
         let (changes, told) = mpsc::unbounded_channel();
         let config = BrokerConfig { topics_max: 9, ..config(&[]) };
         (TopicFile::open(path.to_owned(), &config, changes).unwrap(), told)
+    }
+
+    #[tokio::test]
+    async fn a_frozen_client_does_not_keep_others_from_making_topics() {
+        let directory = tempfile::tempdir().unwrap();
+        let (changes, _told) = mpsc::unbounded_channel();
+        let path = directory.path().join("topics.json");
+        let topics = Arc::new(TopicFile::open(path, &config(&[]), changes).unwrap());
+        assert_unpolled_change_blocks_no_other(&topics.file, |name| topics.ensure(name, 1)).await;
     }
 
     #[tokio::test]

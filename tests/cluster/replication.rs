@@ -8,6 +8,7 @@ mod slave_reads;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
+use std::process::{Command, ExitStatus};
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -198,6 +199,10 @@ async fn without_a_quorum_a_master_serves_while_its_slave_lives_and_then_refuses
 #[tokio::test]
 async fn a_frozen_slave_leaves_the_set_unless_the_minimum_needs_it() {
     let ((cluster, mut master, mut slave), client) = (pair("--slave-lag-max 2s").await, client());
+    for (member, is_active) in [(&master, "true"), (&slave, "false")] {
+        let info = fetch(&client, member.address, request::GET_BROKER_RUNTIME_INFO).await;
+        assert_eq!(info.unwrap()["table"]["brokerActive"], is_active);
+    }
     slave.process().pause().await;
     insist(&client, master.address, send(TOPIC, "", "alone")).await;
     led_by(&cluster, master.address, 1).await;
@@ -212,6 +217,19 @@ async fn a_frozen_slave_leaves_the_set_unless_the_minimum_needs_it() {
     refuses(&client, master.address, "in-sync replicas not enough").await;
     let group = cluster.group(STEP_WITHIN, "an answer", |_| true).await;
     assert!(group.members.iter().all(|member| member.in_sync));
+}
+
+#[tokio::test]
+async fn a_master_whose_disk_hangs_hands_over_when_it_is_stopped() {
+    let ((cluster, mut master, slave), client) = (pair("").await, client());
+    // The store's writer saves this file regularly, and blocks when it opens a pipe that nobody reads.
+    let mkfifo = async || Command::new("mkfifo").arg(master.data_dir.join("replica.new")).status();
+    until_seen("it is in the way", mkfifo, ExitStatus::success).await;
+    let to = master.address.to_string();
+    let sent = || client.invoke(&to, send(TOPIC, "", "maybe"), Duration::from_secs(2));
+    until("a send hangs", async || sent().await.err().ok_or("it is answered")).await;
+    master.process().terminate();
+    led_by(&cluster, slave.address, 1).await;
 }
 
 #[tokio::test]
@@ -242,7 +260,22 @@ async fn a_new_master_goes_by_its_log_if_that_lacks_a_delivery_or_a_deletion() {
     let options = "--replicate async --delay-levels 3s --segment-size 1MiB --message-size-max 4KiB";
     master.start(&format!("{options} --ha-advertise {}", link.address));
     led_by(&cluster, master.address, 1).await;
+    insist(&client, master.address, update_topic("first", 1, 1, 6)).await;
+    insist(
+        &client,
+        master.address,
+        offset_request(request::UPDATE_CONSUMER_OFFSET, "g", "first", "0"),
+    )
+    .await;
+    // The slave's first copy of the tables fails at the offsets. That must not let later copies remove topics.
+    link.cut();
     slave.start(options);
+    slave.process().says("this broker is a slave").await;
+    let blocker = slave.data_dir.join("consumerOffset.json.new");
+    std::fs::create_dir(&blocker).unwrap();
+    link.restore();
+    slave.process().says("cannot copy the master's tables").await;
+    std::fs::remove_dir(blocker).unwrap();
     led_by(&cluster, master.address, 2).await;
     insist(&client, master.address, update_topic("deleted", 1, 1, 6)).await;
     once(&client, master.address, send("deleted", "", "old")).await;

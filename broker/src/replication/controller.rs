@@ -27,7 +27,7 @@ const REFUSALS_BEFORE_WARNING: u64 = 3;
 
 /// By node id, the lock of the one task that sends heartbeats to a replica. Two addresses may lead to the same replica,
 /// which would take heartbeats on alternating connections for those of a member that keeps reconnecting.
-type Turns = Mutex<HashMap<Option<u64>, Arc<tokio::sync::Mutex<()>>>>;
+type HeartbeatLocks = Mutex<HashMap<Option<u64>, Arc<tokio::sync::Mutex<()>>>>;
 
 /// What a member needs to talk to the controller.
 pub(super) struct ControllerLink {
@@ -87,7 +87,7 @@ impl ControllerLink {
     /// count as the master, and must not appear to be alive.
     pub(super) async fn send_heartbeats(self: Arc<Self>) {
         let (mut tasks, mut by_replica) = (JoinSet::new(), HashMap::<String, AbortHandle>::new());
-        let turns = Arc::<Turns>::default();
+        let locks = Arc::<HeartbeatLocks>::default();
         loop {
             let replicas = self.client.replicas();
             let gone = by_replica.extract_if(|replica, _| !replicas.contains(replica));
@@ -101,18 +101,18 @@ impl ControllerLink {
             for replica in replicas {
                 by_replica.entry(replica).or_insert_with_key(|replica| {
                     let replica = self.client.of_replica(replica);
-                    tasks.spawn(self.clone().send_heartbeats_to(replica, turns.clone()))
+                    tasks.spawn(self.clone().send_heartbeats_to(replica, locks.clone()))
                 });
             }
             sleep(AGAIN.1).await;
         }
     }
 
-    async fn send_heartbeats_to(self: Arc<Self>, replica: Client, turns: Arc<Turns>) {
+    async fn send_heartbeats_to(self: Arc<Self>, replica: Client, locks: Arc<HeartbeatLocks>) {
         // The call is repeated here, each time with the present end of the log.
         let (replica, member) = (replica.with_timeout(AGAIN.1), self.data_dir.broker());
         let (mut known, mut is_refused, mut refusals) = (None::<GroupRoles>, false, 0);
-        let (mut turn, history) = (None, self.client.history());
+        let (mut held, history) = (None, self.client.history());
         loop {
             let progress = MemberProgress { log: self.log(), known: known.take() };
             let generation = history.borrow().generation;
@@ -129,14 +129,14 @@ impl ControllerLink {
                     self.replication.learn(roles.clone());
                     (known, is_refused, refusals) = (Some(roles), false, 0);
                     let node = answer.freshness.node;
-                    turn.take_if(|(held_for, _)| *held_for != node);
-                    if turn.is_none() {
-                        let lock = turns.lock().entry(node).or_default().clone();
-                        turn = Some((node, lock.lock_owned().await));
+                    held.take_if(|(held_for, _)| *held_for != node);
+                    if held.is_none() {
+                        let lock = locks.lock().entry(node).or_default().clone();
+                        held = Some((node, lock.lock_owned().await));
                     }
                 }
                 Err(error) if error.conflict() == Some(Conflict::OtherHistory) => {
-                    turn = None;
+                    held = None;
                     // After a restore, the broker's own cluster has another uuid. This call then makes it switch.
                     let _ = self.client.cluster_status().await;
                     if history.borrow().generation != generation {
@@ -154,7 +154,7 @@ impl ControllerLink {
                     sleep(AGAIN.1).await;
                 }
                 Err(error) => {
-                    turn = None;
+                    held = None;
                     if !is_refused && error.is_denied() {
                         tracing::warn!(%error, "a replica refuses this member's heartbeats");
                         is_refused = true;

@@ -148,7 +148,7 @@ impl<'a> MasterLink<'a> {
             }
             self.receive().await?;
         }
-        if self.offset >= end && self.offset > from {
+        if self.offset >= end {
             // Nothing is left to compare.
             let is_own = self.replication.is_id_given_here.load(Ordering::Relaxed);
             return match (is_own || !own.has_messages, self.offset > end) {
@@ -207,7 +207,8 @@ impl<'a> MasterLink<'a> {
         Ok(())
     }
 
-    /// Waits for a block, and takes all that have arrived. With the first one the offset may jump ahead.
+    /// Waits for a block, and takes all that have arrived. If the master has removed the requested bytes, its first block
+    /// begins at a later offset.
     async fn receive(&mut self) -> io::Result<()> {
         let mut has_any = false;
         loop {

@@ -23,7 +23,7 @@ pub(super) struct Rules {
 
 /// What the master should ask the name cluster for.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Wish {
+pub(super) enum NextRequest {
     /// Replace the in-sync set of this epoch with these members.
     Set(i32, BTreeSet<u64>),
     /// A new election. A request to add a slave got no answer, and that slave is gone. The request may still arrive, and
@@ -64,10 +64,10 @@ pub(super) struct InSync {
     epoch: i32,
     /// The set of the request that is under way.
     asked: BTreeSet<u64>,
-    /// The members of the requests in this epoch of the set that may have been applied.
+    /// The members that were named in requests whose outcome is unknown. A later in-sync epoch clears this.
     doubtful: BTreeSet<u64>,
     /// Why the last request has failed.
-    trouble: Option<String>,
+    last_error: Option<String>,
     slaves: BTreeMap<u64, Slave>,
     /// `None` means that no slave is waited for, so all that the master has is confirmed.
     confirmed: Option<u64>,
@@ -107,19 +107,19 @@ impl InSync {
     /// The name cluster has, or had, this set in this epoch. That voids all requests that name an earlier one.
     pub(super) fn learned(&mut self, epoch: i32, members: &BTreeSet<u64>) {
         if epoch > self.epoch {
-            (self.epoch, self.agreed, self.trouble) = (epoch, members.clone(), None);
+            (self.epoch, self.agreed, self.last_error) = (epoch, members.clone(), None);
             self.asked.clear();
             self.doubtful.clear();
         }
     }
 
-    /// The request of the last [`Self::wish`] has failed.
+    /// The request of the last [`Self::next_request`] has failed.
     pub(super) fn not_agreed(&mut self, why: &str, may_be_applied: bool, now: Duration) {
         let asked = std::mem::take(&mut self.asked);
         if asked.is_empty() {
             return;
         }
-        self.trouble = Some(why.to_owned());
+        self.last_error = Some(why.to_owned());
         if may_be_applied {
             return self.doubtful.extend(asked);
         }
@@ -163,7 +163,7 @@ impl InSync {
     }
 
     /// What to ask for next. It must be followed by [`Self::learned`] or [`Self::not_agreed`].
-    pub(super) fn wish(&mut self, now: Duration) -> Option<Wish> {
+    pub(super) fn next_request(&mut self, now: Duration) -> Option<NextRequest> {
         let has_all = |slave: &Slave| match self.confirmed {
             Some(confirmed) => slave.has >= confirmed,
             None => !self.rules.is_sync,
@@ -176,14 +176,14 @@ impl InSync {
         wanted.extend((&self.agreed - &wanted).into_iter().take(missing));
         if wanted != self.agreed {
             self.asked.clone_from(&wanted);
-            return Some(Wish::Set(self.epoch, wanted));
+            return Some(NextRequest::Set(self.epoch, wanted));
         }
         if self.waited_for().all(|id| self.keeps_up(id, now)) {
-            self.trouble = None;
+            self.last_error = None;
         }
         // Only a new epoch ends the wait for a doubtful slave. An asynchronous master does not wait.
         let mut doubtful = self.doubtful.difference(&self.agreed).filter(|_| self.rules.is_sync);
-        doubtful.any(|id| !self.keeps_up(*id, now)).then_some(Wish::Election)
+        doubtful.any(|id| !self.keeps_up(*id, now)).then_some(NextRequest::Election)
     }
 
     /// Why messages are refused, if they are.
@@ -196,7 +196,7 @@ impl InSync {
                  other members of this group"
             ));
         }
-        let why = self.trouble.as_ref().filter(|_| self.rules.is_sync)?;
+        let why = self.last_error.as_ref().filter(|_| self.rules.is_sync)?;
         let id = self.waited_for().find(|id| !self.keeps_up(*id, now))?;
         Some(format!(
             "member {id} of this group does not keep up, and the name cluster has not agreed to take it out \

@@ -12,7 +12,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::in_sync::{InSync, Rules, SlaveState, Wish};
+use super::in_sync::{InSync, NextRequest, Rules, SlaveState};
 use super::reports::Traffic;
 use crate::store::epochs::Epochs;
 use crate::store::read::Reader;
@@ -72,7 +72,7 @@ impl Mastership {
         let (mut in_sync, now) = (self.in_sync.lock(), self.began.elapsed());
         let outcome = change(&mut in_sync, self.reader.written(), now);
         self.reader.confirm(|confirmed| {
-            // The end is read while no sender can see the confirm offset, so nothing beyond it has been acknowledged.
+            // The end of the log is read while the confirm offset is locked. So no send beyond that end is acknowledged yet.
             let offset = in_sync.confirm_offset(self.reader.written(), now).unwrap_or(u64::MAX);
             if confirmed.epoch == self.epoch {
                 confirmed.offset = offset;
@@ -110,11 +110,11 @@ impl Mastership {
     async fn ask_for_sets(&self, client: Client, me: &BrokerIdentity) {
         let mut has_warned = false;
         loop {
-            let Some(wish) = self.change(|in_sync, _, now| in_sync.wish(now)) else {
+            let Some(request) = self.change(|in_sync, _, now| in_sync.next_request(now)) else {
                 let _ = timeout(LOOK_EVERY, self.news.notified()).await;
                 continue;
             };
-            let Wish::Set(in_sync_epoch, members) = wish else { return };
+            let NextRequest::Set(in_sync_epoch, members) = request else { return };
             let set = PutInSync { master_epoch: self.epoch, in_sync_epoch, members };
             let answer = client.set_in_sync(me, &set).await;
             let (reason, may_be_applied) = match answer.map(|answer| answer.value) {

@@ -122,8 +122,8 @@ impl Member {
         }
     }
 
-    /// Waits until the data directory can be written. An earlier attempt to lead would fail, and add an epoch to the log.
-    /// On a full disk it frees the reserve: only after this member has led can a slave get in sync and take over.
+    /// Waits until the data directory can be written, because each failed attempt to lead uses up an epoch. On a full
+    /// disk it frees the reserve, because no slave can get in sync and take over until this member leads.
     async fn wait_until_writable(&self, service: &Service) {
         sleep(AGAIN.1).await;
         let mut warned = Instant::now();
@@ -148,7 +148,8 @@ impl Member {
             let copied = confirmations.wait_for(|confirmed| confirmed.offset >= end);
             let _ = timeout(LAST_COPIES, copied).await;
         }
-        self.end_role(service).await;
+        // A slave must take over even if the disk hangs. No send is confirmed any more once this call has begun.
+        let _ = timeout(service.config.drain, self.end_role(service)).await;
         self.tasks.shutdown().await;
         self.keeper
     }

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Once};
 use std::time::Duration;
 
@@ -38,6 +38,8 @@ const ALL_ACK: &str = "allAckInSyncStateSet";
 impl Service {
     /// Makes the tables fit the log, before this broker serves as the master.
     pub(super) async fn reconcile_tables(self: &Arc<Self>, group: &Replication) -> io::Result<()> {
+        // The election may have interrupted a copy of the table whose write is still running.
+        self.topics.wait_for_changes().await;
         // The copied table may lack a stock master's last topics. A registration without them would hide their messages.
         let as_of = group.topics_as_of.load(Ordering::Relaxed);
         for (topic, last_queue) in self.reader.topics_since(as_of) {
@@ -52,7 +54,7 @@ impl Service {
                     queues,
                     "the log has messages of an unknown topic: creating it"
                 );
-                if let Err(refused) = self.ensure_topic(&topic, queues).await {
+                if let Err(refused) = self.topics.ensure(&topic, queues).await {
                     tracing::error!(topic, reason = refused.remark, "cannot create a topic");
                 }
             }
@@ -74,6 +76,8 @@ pub(super) struct MasterTables<'a> {
     address: &'a str,
     /// The changes before this log offset are in the tables already. It is locked while they are changed.
     as_of: Mutex<u64>,
+    /// Whether the topics have been copied once over this connection.
+    has_topics: AtomicBool,
 }
 
 impl<'a> MasterTables<'a> {
@@ -84,7 +88,8 @@ impl<'a> MasterTables<'a> {
         address: &'a str,
         master_end: u64,
     ) -> Self {
-        let this = Self { service, replication, address, as_of: Mutex::new(0) };
+        let this =
+            Self { service, replication, address, as_of: Mutex::new(0), has_topics: false.into() };
         let copied = async {
             this.copy_settings().await.and(this.copy_offsets().await)?;
             // The offsets of a deleted topic must not come back after a crash: they would skip messages of the next one.
@@ -164,7 +169,7 @@ impl<'a> MasterTables<'a> {
     }
 
     async fn copy_settings(&self) -> Result<(), Refused> {
-        let (service, as_of) = (self.service, self.as_of.lock().await);
+        let (service, _tables_locked) = (self.service, self.as_of.lock().await);
         let log_end = service.reader.written();
         let mut listed =
             self.ask::<TopicListing>(request::GET_ALL_TOPIC_CONFIG).await?.topic_config_table;
@@ -173,7 +178,9 @@ impl<'a> MasterTables<'a> {
         // After the first copy, only a deletion in the log removes a topic. If this copy did so earlier, a failover would
         // leave its messages to the next topic of that name. But a stock master, which alone has the setting
         // `enableControllerMode`, writes no deletions into the log.
-        if *as_of > 0 && self.master_setting("enableControllerMode").await?.is_none() {
+        if self.has_topics.load(Ordering::Relaxed)
+            && self.master_setting("enableControllerMode").await?.is_none()
+        {
             topics.clone_from(&service.topics.table().topics);
         }
         for (name, listed) in listed {
@@ -182,6 +189,7 @@ impl<'a> MasterTables<'a> {
             topics.insert(name, topic);
         }
         service.topics.replace(topics, &service.config).await?;
+        self.has_topics.store(true, Ordering::Relaxed);
         self.replication.topics_as_of.store(log_end, Ordering::Relaxed);
         let groups: AllGroups<_> = self.ask(request::GET_ALL_SUBSCRIPTIONGROUP_CONFIG).await?;
         service.groups.replace(groups.subscription_group_table).await
@@ -193,8 +201,9 @@ impl<'a> MasterTables<'a> {
         Ok(())
     }
 
-    /// Copies the progress of delayed messages before any of the log. The slave of a synchronous master is in sync only
-    /// when it has the delivered copies. Any other slave may be elected without them, so it only lowers its progress.
+    /// Copies the progress of delayed messages before any of the log. A synchronous master's progress is copied as it
+    /// is, because its slave cannot be elected before it has the delivered messages. Any other slave can be elected
+    /// without them, so it only lowers its progress.
     async fn copy_first_progress(&self) -> Result<(), Refused> {
         let mut progress: DeliveryProgress = self.ask(request::GET_ALL_DELAY_OFFSET).await?;
         if !matches!(self.master_setting(ALL_ACK).await, Ok(Some(true))) {

@@ -68,7 +68,7 @@ impl Service {
         let queues = self.groups.ensure(name).await?.retry_queue_nums;
         let topic = format!("{RETRY_PREFIX}{name}");
         if !self.name_cluster.listed_deletions.has(&topic) {
-            self.ensure_topic(&topic, queues.try_into().unwrap_or_default()).await?;
+            self.topics.ensure(&topic, queues.try_into().unwrap_or_default()).await?;
         }
         Ok(())
     }
@@ -147,7 +147,7 @@ impl Service {
     }
 }
 
-/// Any characters will do, as with a stock broker: unlike a consumer group's name, it never becomes part of a topic's.
+/// Checks only the length, as a stock broker does. A producer group's name never becomes part of a topic's name.
 fn check_producer_group(name: &str) -> Result<(), Refused> {
     if name.len() > PRODUCER_GROUP_BYTES_MAX {
         let text = format!("a producer group's name may have {PRODUCER_GROUP_BYTES_MAX} bytes");

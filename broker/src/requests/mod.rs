@@ -84,7 +84,9 @@ impl Handler for Requests {
             QUERY_MESSAGE => later(service.query_message(request)),
             VIEW_MESSAGE_BY_ID => later(service.view_message(request)),
 
-            QUERY_CONSUMER_OFFSET => later(service.query_consumer_offset(request)),
+            QUERY_CONSUMER_OFFSET => {
+                service.query_consumer_offset(&request).unwrap_or_else(|refused| now(Err(refused)))
+            }
             UPDATE_CONSUMER_OFFSET => later(service.update_consumer_offset(request)),
             SEARCH_OFFSET_BY_TIMESTAMP => later(service.search_offset(request)),
             GET_MAX_OFFSET | GET_MIN_OFFSET => later(service.queue_bound(request)),

@@ -72,6 +72,13 @@ impl Service {
         Err(Refused::new(response::SERVICE_NOT_AVAILABLE, text))
     }
 
+    /// Waits until no earlier deletion can remove this topic after it has been created.
+    pub(super) async fn wait_until_creatable(&self, topic: &str) -> Result<(), Refused> {
+        self.catch_up().await?;
+        self.wait_for_deletion(topic).await?;
+        self.wait_until_deletion_is_confirmed(topic).await
+    }
+
     /// If the name cluster lists this topic's deletion as pending, waits until it is taken off that list.
     pub(super) async fn wait_until_deletion_is_confirmed(
         &self,

@@ -9,7 +9,7 @@ use signpost_remoting::broker::{
     UpdateConsumerOffsetHeader, ViewMessageHeader,
 };
 use signpost_remoting::request::GET_MAX_OFFSET;
-use signpost_remoting::{RemotingCommand, response};
+use signpost_remoting::{RemotingCommand, Reply, response};
 
 use super::pull::joined;
 use crate::clock;
@@ -24,21 +24,27 @@ const QUERY_MAX: usize = 64;
 const YOUNG_BYTES: u64 = 1 << 30;
 
 impl Service {
-    /// QUERY_CONSUMER_OFFSET (14).
-    pub(super) async fn query_consumer_offset(self: Arc<Self>, request: RemotingCommand) -> Answer {
+    /// QUERY_CONSUMER_OFFSET (14). There is no answer if the store is busy or cannot be read: Java clients of 4.9 take
+    /// every refusal to mean that the group has no offset, and skip the queue's messages.
+    pub(super) fn query_consumer_offset(
+        self: Arc<Self>,
+        request: &RemotingCommand,
+    ) -> Result<Reply, Refused> {
         let QueryConsumerOffsetHeader { consumer_group, topic, queue_id, set_zero_if_not_found } =
             QueryConsumerOffsetHeader::from_ext(&request.ext)?;
         let queue_id = queue_id.cast_signed();
         if let Some(offset) = self.offsets.get(&consumer_group, &topic, queue_id) {
-            return Ok(offset_answer(offset));
+            return Ok(Reply::Now(offset_answer(offset)));
         }
-        if set_zero_if_not_found != Some(false)
-            && self.blocking(move |service| service.is_young(&topic, queue_id)).await?
-        {
-            return Ok(offset_answer(0));
-        }
-        let text = "Not found, V3_0_6_SNAPSHOT maybe this group consumer boot first";
-        Err(Refused::new(response::QUERY_NOT_FOUND, text))
+        Ok(Reply::Later(Box::pin(async move {
+            if set_zero_if_not_found != Some(false)
+                && self.blocking(move |service| service.is_young(&topic, queue_id)).await.ok()?
+            {
+                return Some(offset_answer(0));
+            }
+            let text = "Not found, V3_0_6_SNAPSHOT maybe this group consumer boot first";
+            Some(RemotingCommand::error(response::QUERY_NOT_FOUND, text))
+        })))
     }
 
     fn is_young(&self, topic: &str, queue_id: i32) -> Result<bool, Refused> {

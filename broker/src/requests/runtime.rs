@@ -28,10 +28,10 @@ impl Service {
         let got = metrics.broker_got.totals().messages;
         let average = put_bytes as f64 / put.max(1) as f64;
         let [put_rate, got_rate, found_rate, missed_rate] = metrics.rates();
-        // RocketMQ shows three figures: of the last 10 s, minute and ten minutes.
+        // RocketMQ shows the rates of the last 10 s, minute and ten minutes. This broker has one rate, and repeats it.
         let three = |rate: f64| format!("{rate:.2} {rate:.2} {rate:.2}");
         let table = [
-            ("brokerActive", true.to_string()),
+            ("brokerActive", (!self.is_slave()).to_string()),
             ("brokerVersion", PROTOCOL_VERSION.to_string()),
             ("brokerVersionDesc", concat!("SIGNPOST_", env!("CARGO_PKG_VERSION")).to_owned()),
             ("bootTimestamp", metrics.started_ms.to_string()),

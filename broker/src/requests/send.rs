@@ -10,7 +10,8 @@ use std::time::Instant;
 use futures_util::FutureExt as _;
 use signpost_remoting::message::id::offset_id;
 use signpost_remoting::message::{
-    MAX_PROPERTIES_BYTES, MessageError, RETRY_PREFIX, StoredMessage, batch, properties, sys_flag,
+    DEAD_LETTER_PREFIX, MAX_PROPERTIES_BYTES, MessageError, RETRY_PREFIX, StoredMessage, batch,
+    properties, sys_flag,
 };
 use signpost_remoting::send::{SendHeader, SendResponse, UNKNOWN_QUEUE};
 use signpost_remoting::{Connection, RemotingCommand, Reply, perm, request, response};
@@ -202,11 +203,18 @@ impl Service {
             message.queue_id = queue_id;
             self.schedule.delay_if_asked(message)?;
         }
+        // As in RocketMQ, a delayed message counts for its own topic only when it is delivered.
+        let diverted_to = messages.first().map(|first| &first.topic);
+        let diverted_to = diverted_to.filter(|topic| **topic != header.topic).cloned();
         let confirmation = self.storing(|store| store.append(messages))?;
         drop(removal_blocked);
+        if let Some(group) = diverted_to.as_ref().and_then(|to| to.strip_prefix(DEAD_LETTER_PREFIX))
+        {
+            self.metrics.dead_letter(group);
+        }
         let transaction_id =
             properties::get(&header.properties, properties::UNIQ_KEY).map(str::to_owned);
-        let (topic, began) = (header.topic, Instant::now());
+        let (topic, began) = (diverted_to.unwrap_or(header.topic), Instant::now());
         Ok(async move {
             let placed = match confirmation.wait().await {
                 Ok(placed) => placed,

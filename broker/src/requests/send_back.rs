@@ -53,7 +53,7 @@ impl Service {
         let origin = origin.unwrap_or_else(|| message.offset_id());
         let first_topic = message.property(properties::RETRY_TOPIC).map(str::to_owned);
         let first_topic = first_topic.unwrap_or_else(|| message.topic.clone());
-        self.metrics.gave_back(&first_topic, &header.group, message.body.len());
+        let bytes = message.body.len();
         let text = &mut message.properties;
         properties::set(text, properties::RETRY_TOPIC, &first_topic);
         properties::set(text, properties::ORIGIN_MESSAGE_ID, &origin);
@@ -80,15 +80,20 @@ impl Service {
         self.schedule.delay_if_asked(&mut message)?;
         // The group may have changed during the waits above.
         self.may_change()?;
-        Ok(Some(self.storing(|store| store.append(vec![message]))?))
+        let topic = message.topic.clone();
+        let storing = self.storing(|store| store.append(vec![message]))?;
+        self.metrics.stored(&topic, 1, bytes);
+        self.metrics.gave_back(&first_topic, &header.group, bytes);
+        if is_dead {
+            self.metrics.dead_letter(&header.group);
+        }
+        Ok(Some(storing))
     }
 
     /// Finds or creates a retry or dead-letter topic, after any pending deletion of it, which would delete the message.
     async fn topic_of_group(&self, name: &str, queues: u32) -> Result<Topic, Refused> {
-        self.catch_up().await?;
-        self.wait_for_deletion(name).await?;
-        self.wait_until_deletion_is_confirmed(name).await?;
-        self.ensure_topic(name, queues).await
+        self.wait_until_creatable(name).await?;
+        self.topics.ensure(name, queues).await
     }
 
     /// Makes a message a dead letter of a group, with no delay.
@@ -101,7 +106,6 @@ impl Service {
         let topic = self.topic_of_group(&message.topic, DEAD_LETTER_QUEUES).await?;
         message.queue_id = self.choose_queue(&topic);
         message.properties = properties::without(&message.properties, properties::DELAY);
-        self.metrics.dead_letter(group);
         tracing::debug!(group, topic = message.topic, "a message has become a dead letter");
         Ok(())
     }

@@ -21,7 +21,8 @@ use crate::topic_listing::{ListedTopic, TopicListing};
 use crate::topics::{self, Topic};
 use crate::{deletion_note, names};
 
-/// The name cluster calls all brokers of a topic before it lists a failed deletion as pending. This is ample time for that.
+/// The name cluster lists a failed deletion as pending only after it has called all brokers of the topic. That takes less
+/// than this time.
 const LISTED_WITHIN: Duration = Duration::from_secs(10);
 
 impl Service {
@@ -110,7 +111,9 @@ impl Service {
         let attributes = attributes.unwrap_or_default();
         let position = LogPosition::of(&request.ext)?;
         if position.is_none() {
-            self.wait_until_deletion_is_confirmed(&header.topic).await?;
+            // A slave must not begin to make the pending changes.
+            self.may_change()?;
+            self.wait_until_creatable(&header.topic).await?;
         }
         self.set_topic(&header.topic, topic, &attributes, position).await?;
         // As with a stock broker the topic is in the routes, if possible, before its creator gets the answer: whoever
@@ -193,8 +196,8 @@ impl Service {
         Ok(())
     }
 
-    /// Deletes a topic, unless a later change has been made already. By `listed_by`, the name cluster lists a
-    /// failed deletion as pending, if it is still needed.
+    /// Deletes a topic, unless a later change has been made already. If the deletion fails, the topic stays blocked at
+    /// least until `listed_by`. By then the name cluster lists the deletion as pending, if it still wants it.
     pub(super) async fn drop_topic(
         &self,
         name: &str,
@@ -237,7 +240,7 @@ impl Service {
         });
         for topic in listed.unwrap_or_default() {
             if self.topics.get(&topic).is_some() {
-                // It was not removed, or has been created again. So it may hold acknowledged messages.
+                // The topic was not removed, or has been created again. It may hold acknowledged messages, so it stays.
                 deletion_note::set(data_dir, &topic, false).await;
                 continue;
             }

@@ -67,8 +67,8 @@ impl Store {
     /// Makes this broker the one that writes the log. All that the log holds is confirmed from now on.
     pub(crate) async fn begin_epoch(&self, number: i32) -> Result<LogState, StoreError> {
         let segment_start = self.in_writer(move |writer| writer.begin_epoch(number)).await?;
-        // A member that now cuts off a deletion rebuilds its queues, and may have removed all earlier segments. It
-        // copies these records before it joins the in-sync set.
+        // A slave that now cuts off a deletion rebuilds its queues from its log, and retention may have removed their
+        // messages. So the ends of those queues are written again, and it copies them before it joins the in-sync set.
         self.in_writer(move |writer| writer.append_ends(segment_start)).await?;
         self.log_state().await
     }
@@ -96,7 +96,12 @@ impl Writer {
     pub(super) fn log_state(&self) -> LogState {
         let queues = self.derived.queues.read();
         LogState {
-            epochs: self.replica.as_ref().map(|file| file.epochs.clone()).unwrap_or_default(),
+            // A copy that has failed may have saved an epoch that begins beyond the end of the log.
+            epochs: self
+                .replica
+                .as_ref()
+                .map(|file| file.epochs.up_to(self.end))
+                .unwrap_or_default(),
             start: queues.log_min,
             end: self.end,
             has_messages: queues.messages() > 0,
@@ -148,8 +153,8 @@ impl Writer {
     pub(super) fn keep_confirmed(&mut self) -> Result<(), StoreError> {
         let Some(file) = &self.replica else { return Ok(()) };
         if self.role == WriterRole::Standalone && file.epochs.last().is_some() {
-            // A member's start has failed before `stand_by`, or it has just left its group. The reader then takes the
-            // whole log for confirmed, which the group may not have.
+            // Before `stand_by`, and after leaving a group, the reader counts the whole log as confirmed. The group may not
+            // have confirmed it, so that offset is not saved.
             return Ok(());
         }
         let (confirmed, end) = (self.reader.confirmed_end(), self.end);

@@ -174,7 +174,7 @@ impl Store {
         self.reader.0.derived.free_reserve()?;
         let task = Task::Run(Box::new(move |checkpointer| checkpointer.drop_before(log_offset)));
         checkpointer::ask(&self.checkpointer, task)?;
-        // Until the log has room for the ends, only the checkpoint keeps them.
+        // If the disk was too full for the queues' ends, only the checkpoint has them. Now there may be room.
         if had_room { Ok(()) } else { self.append_ends(log_offset).map(drop) }
     }
 

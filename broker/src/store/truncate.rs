@@ -1,7 +1,7 @@
 //! Cuts off the end of a slave's log that its master does not have, with the queue entries and keys that belong to it.
 //!
-//! A crash may come at any step. Queues and index are cut first, by a checkpoint at the new end: a start would replay
-//! the old end again. Then the file `replica` announces the cut, which a start would finish. Then the log is cut.
+//! A crash may come at any step. First a checkpoint cuts queues and index. After a crash at that point, a start replays
+//! the uncut log and restores them. Then the file `replica` announces the cut, which a start would finish. Then the log is cut.
 
 use std::io;
 

@@ -174,7 +174,8 @@ impl Writer {
     }
 
     /// Appends the next offsets of queues whose messages all lie before a log offset. Returns false if the disk is full.
-    /// On another thread, a deletion could come between reading and writing them, and they would outlive their topic.
+    /// This runs on the writer's thread. Otherwise a topic could be deleted between reading and writing the offsets, and
+    /// the record would bring its queues back.
     pub(super) fn append_ends(&mut self, log_offset: u64) -> Result<bool, StoreError> {
         let ends = self.derived.queues.read().ends_before(log_offset);
         for record in own::ends(&ends) {

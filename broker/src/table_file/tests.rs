@@ -1,3 +1,8 @@
+use std::pin::pin;
+
+use futures_util::poll;
+use signpost_testkit::wait::PATIENCE;
+
 use super::*;
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -17,6 +22,21 @@ impl Table for Numbers {
 
 fn open(path: &Path) -> io::Result<TableFile<Numbers>> {
     TableFile::open(path.to_owned(), "table of numbers", |_| false)
+}
+
+/// Begins one change while the table is locked, never polls it again, and checks that the next change is made.
+pub(crate) async fn assert_unpolled_change_blocks_no_other<T, R, F>(
+    file: &TableFile<T>,
+    make_entry: impl Fn(&'static str) -> F,
+) where
+    F: Future<Output = Result<R, Refused>>,
+{
+    let lock = file.written.lock().await;
+    let mut unpolled = pin!(make_entry("first"));
+    assert!(poll!(unpolled.as_mut()).is_pending());
+    drop(lock);
+    let next = tokio::time::timeout(PATIENCE, make_entry("second")).await;
+    assert!(next.expect("it gets the lock").is_ok());
 }
 
 #[tokio::test]

@@ -16,6 +16,15 @@ async fn ids(consumer: &Peer) -> Vec<String> {
 }
 
 #[tokio::test]
+async fn a_stop_that_cannot_write_the_offsets_is_not_clean() {
+    let stage = Stage::with_messages("T", 0, &["x"]).await;
+    std::fs::create_dir(stage.config.data_dir.join("consumerOffset.json.new")).unwrap();
+    assert_ne!(stage.consumer(&["T"]).await.commit("T", "0", "1").await, 0);
+    let exit = stage.broker.shutdown().await;
+    assert!(!exit.is_clean() && exit.to_string().contains("offsets could not"), "{exit}");
+}
+
+#[tokio::test]
 async fn members_are_told_when_others_come_leave_and_break_off() {
     let stage = Stage::start(&["--groups-max=1"]).await;
     let one = stage.client("c1");

@@ -1,18 +1,21 @@
 //! What is bounded: sends and pulls that wait, connections, silence, the age of messages, and the use of the disk.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::AtomicI64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use futures_util::future::{join_all, select};
+use futures_util::future::{join, join_all, select};
 use signpost_broker::BrokerConfig;
 use signpost_local::http;
+use signpost_remoting::pull::sys_flag::COMMIT_OFFSET;
 use signpost_remoting::response;
 use signpost_testkit::assert_contains;
 use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 
-use crate::support::{Names, Peer, SOON, Stage, config, soon, start};
+use crate::support::{Names, Peer, SOON, Stage, assert_code, config, soon, start};
 
 const PATIENCE: Duration = Duration::from_secs(20);
 
@@ -86,6 +89,28 @@ async fn a_pull_too_many_is_told_to_come_back_soon() {
 }
 
 #[tokio::test]
+async fn a_busy_broker_stores_a_pull_s_progress_and_never_refuses_to_name_a_first_offset() {
+    let stage = Stage::with_messages("T", 0, &["x"]).await.restart(&["--reads-max=1"]).await;
+    let consumer = stage.consumer(&["T"]).await;
+    let other_pulls = || join_all((0..20).map(|_| consumer.pull("T", 0, 0)));
+    let of_new_group = [("consumerGroup", "new"), ("topic", "T"), ("queueId", "0")];
+    soon("a query for an offset is not answered", async || {
+        let query = timeout(Duration::from_millis(500), consumer.call(14, &of_new_group));
+        join(other_pulls(), query).await.1.inspect(|answer| assert_code(answer, 0)).is_err()
+    })
+    .await;
+    let offsets = AtomicI64::new(1);
+    soon("a pull is refused", async || {
+        let mut header = consumer.pull_header("T", 0, 0);
+        (header.sys_flag, header.commit_offset) = (COMMIT_OFFSET, offsets.fetch_add(1, Relaxed));
+        let pulled = join(other_pulls(), consumer.pull_as(&header)).await.1;
+        assert_eq!(consumer.progress("T", "0").await, header.commit_offset.to_string());
+        pulled.code == response::SYSTEM_BUSY
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn connections_are_bounded_and_silent_ones_are_closed() {
     let (names, directory) = (Names::start().await, tempfile::tempdir().unwrap());
     let bounded = config(&names.url, directory.path(), &["--connections-max=1"]);
@@ -136,13 +161,18 @@ async fn a_disk_above_its_mark_refuses_sends_and_serves_pulls() {
     let send = async |stage: &Stage| stage.producer().send("T", 1, "hello").await;
     soon("refused", async || send(&stage).await.code == response::SERVICE_NOT_AVAILABLE).await;
     assert_contains(&send(&stage).await.remark.unwrap(), &["of the broker's disk are used"]);
+    let consumer = stage.consumer(&["T"]).await;
+    let pulled = consumer.pull("T", 1, 0).await;
+    assert_eq!(pulled.code, 0, "the segment that is written stays");
+    let offset = pulled.messages[0].physical_offset.to_string();
+    let give_up = [("group", "g"), ("offset", &offset), ("delayLevel", "-1")];
+    assert_eq!(consumer.call(36, &give_up).await.code, response::SERVICE_NOT_AVAILABLE);
     let metrics = http::get(stage.broker.metrics_addr().unwrap(), "/metrics", SOON).await.unwrap();
+    assert!(!metrics.text().contains("dlq_messages_total{"), "no dead letter was stored");
     for (name, value) in [("rocketmq_broker_permission", " 4"), ("rocketmq_storage_refusing", " 1")]
     {
         assert!(metrics.text().lines().any(|it| it.starts_with(name) && it.ends_with(value)));
     }
-    let consumer = stage.consumer(&["T"]).await;
-    assert_eq!(consumer.pull("T", 1, 0).await.code, 0, "the segment that is written stays");
     let stage = stage.restart(&[]).await;
     soon("taken again", async || send(&stage).await.code == 0).await;
 }

@@ -397,6 +397,7 @@ async fn a_failed_deletion_that_is_not_listed_yet_blocks_the_topic_until_a_later
     assert_eq!(operator.call(215, &at("2", &[("topic", "T")])).await.code, 0);
     until_polled_twice(&stage).await;
     assert_code(&stage.producer().send("T", 0, "would be deleted").await, SERVICE_NOT_AVAILABLE);
+    assert_code(&operator.call(17, &topic_fields("T", "4", "6")).await, SERVICE_NOT_AVAILABLE);
     // Nor does an earlier creation, although it brings the topic back.
     assert_eq!(operator.call(17, &at("4", &topic_fields("T", "4", "6"))).await.code, 0);
     assert_code(&stage.producer().send("T", 0, "would be deleted").await, SERVICE_NOT_AVAILABLE);

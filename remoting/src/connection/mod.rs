@@ -48,7 +48,8 @@ pub trait Handler: Send + Sync + 'static {
 
     /// Handles a request. This runs on the connection's own task, so anything that takes time belongs into
     /// [`Reply::Later`]. That future is dropped if the connection closes. Work that must be finished anyway
-    /// needs a task of its own.
+    /// needs a task of its own. So does work that waits for a shared lock, because the future is not polled while the peer
+    /// reads no answers.
     fn request(&self, connection: &Connection, request: RemotingCommand) -> Reply;
 
     /// Whether this peer is a load balancer that is trusted to name its clients by the PROXY protocol.

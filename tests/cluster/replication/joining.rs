@@ -3,6 +3,8 @@
 use signpost_client::types::BrokerList;
 use signpost_client::{BrokerIdentity, ReadMode};
 use signpost_remoting::request;
+use tokio::io::AsyncWriteExt as _;
+use tokio::time::timeout;
 
 use super::{client, command, pair, serves};
 use crate::support::calls::done;
@@ -69,6 +71,31 @@ async fn stop_and_unregister(cluster: &Cluster, master: &mut Member) {
     let broker = BrokerIdentity { cluster: "DefaultCluster".into(), name: NAME.into(), id: 0 };
     let names = cluster.client();
     until("it is unregistered", || names.unregister(&broker, None, None)).await;
+}
+
+/// A stock master that has stored nothing yet has an empty log. So no bytes can be compared.
+#[tokio::test]
+async fn the_store_of_a_former_group_is_not_cut_to_the_empty_log_of_a_master() {
+    let ((mut cluster, mut master, mut old), client) = (pair("--replicate async").await, client());
+    insist(&client, master.address, send(TOPIC, "", "old")).await;
+    serves(&client, old.address, TOPIC, &["old"]).await;
+    old.stop().await;
+    stop_and_unregister(&cluster, &mut master).await;
+    let clean = async || cluster.signpost(&format!("groups clean {NAME} --force")).await.result();
+    until("the group is forgotten", clean).await;
+
+    let (ha_port, ha_address) = signpost_testkit::listen().await;
+    let mut new = Member::prepare(&mut cluster);
+    new.start(&format!("--replicate async --ha-advertise {ha_address}"));
+    led_by(&cluster, new.address, 1).await;
+    old.start("--replicate async");
+    let (mut slave, _) = timeout(STEP_WITHIN, ha_port.accept()).await.unwrap().unwrap();
+    // The handshake: 12 bytes of epochs follow, the log ends at 0, and its only epoch is 1, from offset 0 on.
+    let handshake = [1_i32, 12, 0, 0, 1, 1, 0, 0].map(i32::to_be_bytes);
+    slave.write_all(handshake.as_flattened()).await.unwrap();
+    old.process().says("so nothing is cut and nothing copied").await;
+    old.stop().await;
+    assert!(old.stored().unwrap().contains(&"old".into()));
 }
 
 #[tokio::test]

@@ -80,7 +80,7 @@ proptest! {
                 }
                 Step::Pass(time) => now += time,
                 Step::Ask if under_way.is_none() => {
-                    if let Some(Wish::Set(epoch, members)) = master.wish(now) {
+                    if let Some(NextRequest::Set(epoch, members)) = master.next_request(now) {
                         prop_assert!(members.len() >= min.min(master.size()), "{:?}", members);
                         (under_way, is_applied) = (Some((epoch, members)), false);
                     }
@@ -123,7 +123,7 @@ fn pair(rules: Rules) -> InSync {
     master.connected(2, 7, false, 10, Duration::ZERO);
     master.reported(2, 7, 10);
     master.confirm_offset(10, Duration::ZERO);
-    assert_eq!(master.wish(Duration::ZERO), Some(Wish::Set(1, [1, 2].into())));
+    assert_eq!(master.next_request(Duration::ZERO), Some(NextRequest::Set(1, [1, 2].into())));
     master.learned(2, &[1, 2].into());
     master
 }
@@ -132,8 +132,8 @@ fn pair(rules: Rules) -> InSync {
 fn a_slave_that_lags_counts_until_the_name_cluster_has_agreed() {
     let (mut master, late) = (pair(rules(1)), LAG_MAX * 2);
     assert_eq!(master.confirm_offset(20, Duration::ZERO), Some(10));
-    assert_eq!(master.wish(LAG_MAX), None);
-    assert_eq!(master.wish(late), Some(Wish::Set(2, [1].into())));
+    assert_eq!(master.next_request(LAG_MAX), None);
+    assert_eq!(master.next_request(late), Some(NextRequest::Set(2, [1].into())));
     assert_eq!((master.confirm_offset(20, late), master.refusal(late)), (Some(10), None));
     master.not_agreed("no quorum", true, late);
     assert_eq!(master.confirm_offset(20, late), Some(10));
@@ -146,10 +146,10 @@ fn a_slave_that_lags_counts_until_the_name_cluster_has_agreed() {
 fn a_failed_request_is_forgotten_when_the_slave_has_caught_up() {
     let (mut master, now) = (pair(rules(1)), Duration::ZERO);
     master.disconnected(2, 7);
-    master.wish(now);
+    master.next_request(now);
     master.not_agreed("no quorum", false, now);
     master.connected(2, 8, false, 10, now);
-    assert_eq!(master.wish(now), None);
+    assert_eq!(master.next_request(now), None);
     master.disconnected(2, 8);
     assert_eq!(master.refusal(now), None, "sends wait for the next request");
 }
@@ -162,9 +162,9 @@ fn sends_wait_for_a_new_slave_only_when_it_is_near_the_end_and_was_not_just_refu
     assert_eq!(master.confirm_offset(20, now), None, "it took long to copy, and is behind again");
     master.reported(2, 7, 20);
     assert_eq!(master.confirm_offset(30, now), Some(30));
-    assert_eq!(master.wish(now), None, "it lacks what was confirmed without it");
+    assert_eq!(master.next_request(now), None, "it lacks what was confirmed without it");
     master.reported(2, 7, 30);
-    assert_eq!(master.wish(now), Some(Wish::Set(1, [1, 2].into())));
+    assert_eq!(master.next_request(now), Some(NextRequest::Set(1, [1, 2].into())));
     master.not_agreed("it is not alive", false, now);
     assert_eq!(master.confirm_offset(30, now), None);
     assert_eq!(master.confirm_offset(30, now + PAUSE_AFTER_REFUSAL), Some(30));
@@ -178,7 +178,7 @@ fn the_set_is_never_made_smaller_than_the_minimum() {
     master.disconnected(2, 6);
     assert_eq!(master.refusal(Duration::ZERO), None, "that was an earlier connection");
     master.disconnected(2, 7);
-    assert_eq!(master.wish(Duration::ZERO), None);
+    assert_eq!(master.next_request(Duration::ZERO), None);
     assert!(master.refusal(Duration::ZERO).unwrap().contains("1 of the 2"));
 }
 
@@ -190,18 +190,22 @@ fn a_lost_request_for_a_slave_that_is_gone_needs_an_election() {
         master.reported(id, id, 10);
     }
     master.confirm_offset(10, now);
-    assert_eq!(master.wish(now), Some(Wish::Set(1, [1, 2].into())), "a learner stays outside");
+    assert_eq!(
+        master.next_request(now),
+        Some(NextRequest::Set(1, [1, 2].into())),
+        "a learner stays outside"
+    );
     master.not_agreed("no quorum", true, now);
     master.disconnected(2, 2);
     assert_eq!(master.confirm_offset(20, now), Some(10));
-    assert_eq!(master.wish(now), Some(Wish::Election));
+    assert_eq!(master.next_request(now), Some(NextRequest::Election));
     master.rules.is_sync = false;
-    assert_eq!(master.wish(now), None);
+    assert_eq!(master.next_request(now), None);
 }
 
 #[test]
 fn an_asynchronous_master_waits_for_nobody_and_still_keeps_the_set() {
     let mut master = pair(Rules { is_sync: false, ..rules(1) });
     assert_eq!(master.confirm_offset(20, Duration::ZERO), None);
-    assert_eq!(master.wish(LAG_MAX * 2), Some(Wish::Set(2, [1].into())));
+    assert_eq!(master.next_request(LAG_MAX * 2), Some(NextRequest::Set(2, [1].into())));
 }

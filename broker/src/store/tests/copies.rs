@@ -279,6 +279,22 @@ async fn a_full_disk_stops_a_slave_only_until_there_is_room() {
 }
 
 #[tokio::test]
+async fn a_slave_can_lead_after_a_failed_copy_that_would_have_begun_an_epoch() {
+    let master = master_of(&SimDisk::default(), MASTER, 1).await;
+    master.stand_by().await.unwrap();
+    master.begin_epoch(2).await.unwrap();
+    let (log, disk) = (MasterLog::of(&master).await, SimDisk::default());
+    let slave = open(&disk, SLAVE).0;
+    slave.stand_by().await.unwrap();
+    slave.truncate(0, &log.state.epochs).await.unwrap();
+    disk.state().room_bytes = Some(100);
+    std::assert_matches!(log.copy_to(&slave, &mut 0).await, Err(StoreError::Full(_)));
+    disk.state().room_bytes = None;
+    let epochs = slave.begin_epoch(3).await.unwrap().epochs;
+    assert_eq!(epochs.last(), Some(Epoch { number: 3, start: 0 }));
+}
+
+#[tokio::test]
 async fn damage_in_the_log_of_a_slave_is_not_cut_off() {
     let (master, disk) = (master_of(&SimDisk::default(), MASTER, 1).await, SimDisk::default());
     let placed = send(&master, 0..5).await;
