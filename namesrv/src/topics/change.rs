@@ -138,8 +138,8 @@ impl LockedTopic<'_> {
     }
 
     /// A topic that is created again must not begin with the messages of the former one. So the brokers that have not
-    /// confirmed the deletion delete the former topic first. That outcome is remembered before anything is created, or
-    /// the new topic could be deleted later. Returns why some brokers have not deleted it.
+    /// confirmed the deletion delete the former topic first. The confirmed deletions leave the pending row before the topic is
+    /// created. Otherwise the worker could repeat one, and delete the new topic. Returns why some brokers have not deleted it.
     async fn delete_former(&mut self, reaches: &Reaches) -> Result<Reasons, ServiceError> {
         let former = |name: &BrokerName| {
             let delete = self.left.get(name)?.delete?;
@@ -171,8 +171,8 @@ impl LockedTopic<'_> {
         let reaches = self.reaches(tables, names.iter().collect()).await;
         // An absent broker may come back before the deletion is remembered for it.
         away.iter().for_each(|name| self.set_override(name, TopicOverride::IgnoredIfCallable));
-        // Until a broker has confirmed the deletion, the topic is ignored in its registrations. That is not so for
-        // brokers that were registered by hand, as far as is known.
+        // Until a broker has confirmed the deletion, the topic is ignored in its registrations. Brokers that ask for
+        // their changes are exempt, because they cannot be told apart from registrations by hand.
         let ignored = reaches.iter().filter(|(_, reach)| !matches!(reach, Reach::Asks(_)));
         ignored.for_each(|(name, _)| self.set_override(name, TopicOverride::Ignored));
         // A write that has not seen these overrides must be in the log before the deletion.

@@ -87,7 +87,10 @@ pub(crate) fn told_of_deletion(
     let waiting = pending.keys().filter(|name| !is_away(name) || pending[*name].put.is_some());
     names.extend(waiting.cloned());
     let away = tables.gone_masters().filter(is_away).take(AWAY_MAX);
-    let away = away.filter(|name| !names.is_empty() && !names.contains(*name)).cloned().collect();
+    // A stock broker refuses to delete a topic with illegal characters. No broker deletes the topic of its own name.
+    let may_have_it = |name: &BrokerName| has_legal_characters(topic) && name != topic;
+    let away = away.filter(|name| !names.is_empty() && !names.contains(*name) && may_have_it(name));
+    let away = away.cloned().collect();
     (names, away)
 }
 

@@ -17,6 +17,7 @@ use signpost_testkit::wait::until_true;
 use tokio::time::sleep;
 
 use super::pending::{self, PENDING_TOPICS, is_any};
+use super::told_of_deletion;
 use crate::answers::{QueueChange, TopicChange, TopicChanged};
 use crate::config::NodeConfig;
 use crate::errors::ServiceError;
@@ -504,6 +505,26 @@ async fn a_topic_is_not_reset_where_a_slave_has_started_before_its_master() {
     assert!(!scene.is_routed("T") && !scene.is_pending());
     scene.change("new", put("a", None)).await.expect("the master gets it when it is back");
     scene.change("U", put("a", None)).await.expect_err("its topics are still not known");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_broker_that_returns_with_the_former_topic_has_not_confirmed_its_deletion() {
+    let scene = Scene::new();
+    let row = r#"{"a":{"delete":1,"put":{"index":1,"queues":{}},"away":true}}"#;
+    scene.log.apply(put_kv(PENDING_TOPICS, "T", row));
+    scene.register(registration("a", 1, &["T"])).await.expect("registered");
+    sleep(Duration::from_secs(10)).await;
+    assert!(scene.is_pending());
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_absent_broker_is_not_told_of_a_deletion_that_it_would_refuse() {
+    let scene = Scene::new();
+    scene.log.apply(RouteCommand::Register(registration("a", 1, &["T", "a.b", "gone"])));
+    scene.log.apply(RouteCommand::Register(registration("gone", 1, &[])));
+    scene.log.apply(unregistration(master("gone")));
+    let away = |topic: &str| told_of_deletion(&scene.tables(), &topic.into(), &[].into()).1.len();
+    assert_eq!(["T", "a.b", "gone"].map(away), [1, 0, 0]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -129,7 +129,7 @@ impl NameService {
     ) -> bool {
         let view = self.published.load();
         let Some(master) = view.tables.live_master(name) else { return false };
-        // A broker renews its lease within this time. By then it is known whether it may be called.
+        // Within this time a live broker renews its lease, which shows whether replicas may call it.
         let patience = Duration::from_millis(master.lease_ttl_ms) / 2 + Duration::from_secs(10);
         let waited = seen.get(&change_key(todo, master)).map_or(Duration::ZERO, Instant::elapsed);
         if master.protocol == Protocol::Http {
@@ -186,13 +186,15 @@ impl NameService {
 }
 
 /// Whether an embedded broker's registration shows that it has made the change. A put counts only in a registration
-/// that began after it, because an earlier one may have looked the same.
+/// that began after it, because an earlier one may have looked the same. It never counts after a deletion, because the former
+/// topic may look the same too.
 fn has_obeyed(master: &Registration, topic: &str, todo: &Todo) -> bool {
     match &todo.put {
         None => master.content.get(topic).is_none(),
         Some(put) => {
             let wanted = topic_hash(&queues_of(&put.queues), None);
-            master.epoch > put.index && master.content.get(topic) == Some(wanted)
+            let has_it = master.epoch > put.index && master.content.get(topic) == Some(wanted);
+            has_it && todo.delete.is_none()
         }
     }
 }
