@@ -4,7 +4,7 @@
 //! writes what is left into the log once a minute, so that a restart of all replicas prolongs a drain by a minute and
 //! the outage at most.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -65,7 +65,8 @@ impl NameService {
         self.require_finished_upgrade()?;
         let view = self.published.load();
         if begin.is_some() && !force {
-            run_blocking(|| self.refuse_unsafe_drain(&view.tables, &broker))?;
+            let missing = self.lessor.kept_by_brake();
+            run_blocking(|| self.refuse_unsafe_drain(&view.tables, &broker, &missing))?;
         }
         let change = match begin {
             Some((for_ms, reason)) => DrainChange::Begin { for_ms, reason },
@@ -119,17 +120,17 @@ impl NameService {
     }
 
     /// Refuses a drain after which producers could not send to a topic at all, or would still send to this broker. The
-    /// error names both, because forcing the drain overrides both.
+    /// error names both, because forcing the drain overrides both. The `missing` brokers do not count as writable.
     pub(crate) fn refuse_unsafe_drain(
         &self,
         tables: &RouteTables,
         broker: &str,
+        missing: &BTreeSet<BrokerName>,
     ) -> Result<(), ServiceError> {
-        let (with_order_conf, missing) =
-            (self.config.order_message_enable, self.lessor.kept_by_brake());
+        let with_order_conf = self.config.order_message_enable;
         let mut reasons = Vec::new();
         let last =
-            tables.written_only_to(broker, &missing).filter(|topic| !is_of_brokers(tables, topic));
+            tables.written_only_to(broker, missing).filter(|topic| !is_of_brokers(tables, topic));
         if let Some(topics) = name_some(last.map(AsRef::as_ref)) {
             reasons.push(format!(
                 "{broker} has the last writable queues of {topics}: create queues on another broker \

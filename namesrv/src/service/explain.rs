@@ -35,10 +35,10 @@ impl NameService {
         let deadline = now + PATIENCE.min(deadline.saturating_duration_since(now) / 2);
         let (dead, kept) = tokio::join!(
             self.dead_masters(tables, &names, deadline),
-            self.call::<BTreeSet<String>>(None, Request::KeptByBrake, deadline),
+            self.kept_by_brake(deadline),
         );
         let dead = dead.into_iter().map(|(name, why)| ("group", name, why));
-        let kept = kept.into_iter().flatten().filter(|name| names.contains(name)).map(|name| {
+        let kept = kept.into_iter().filter(|name| names.contains(name)).map(|name| {
             let why =
                 "its master is missing: the mass-expiry brake holds (`signpost cluster alarms`)";
             ("broker-missing", name, why.to_owned())
@@ -55,5 +55,10 @@ impl NameService {
         }
         findings.truncate(FINDINGS_MAX);
         explanation
+    }
+
+    /// Asks the leader which brokers only the brake keeps in the routes. Without its answer the set is empty.
+    pub(crate) async fn kept_by_brake(self: &Arc<Self>, deadline: Instant) -> BTreeSet<String> {
+        self.call(None, Request::KeptByBrake, deadline).await.unwrap_or_default()
     }
 }

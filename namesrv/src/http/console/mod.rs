@@ -92,7 +92,7 @@ const PATHS: [ConsolePath; 20] = [
     page(Section::Topics, "GET /v1/topics"),
     page(Section::Topic, "GET /v1/routes/{topic}"),
     // The API has no such call. This page makes a replica call brokers with its key, as a change of a topic does.
-    page(Section::Groups, "PUT /v1/topics/{topic}"),
+    page(Section::Consumers, "PUT /v1/topics/{topic}"),
     page(Section::Alarms, "GET /v1/alarms"),
     page(Section::History, "GET /v1/history"),
     page(Section::Explain, "GET /v1/explain/{topic}"),

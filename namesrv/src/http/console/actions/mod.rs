@@ -73,7 +73,9 @@ impl ConsoleAction {
         match self {
             Self::PutTopic => plans::put_topic(fields, tables),
             Self::DeleteTopic => plans::delete_topic(fields, tables),
-            Self::Drain => plans::drain(fields, tables, service),
+            Self::Drain => {
+                plans::drain(fields, tables, service, &service.kept_by_brake(request.soon()).await)
+            }
             Self::EndDrain => plans::end_drain(fields, tables),
             Self::ReleaseAlarm => plans::release(fields, &caller.alarms(service.deadline()).await?),
             Self::Transfer => plans::transfer(fields, &service.status()),
@@ -88,7 +90,13 @@ impl ConsoleAction {
     ) -> PageResult<Response> {
         let login = request.login.as_ref().ok_or_else(PageError::no_login)?;
         let (title, button, field_names, section) = self.description();
-        let (view, warning) = request.tables().await?;
+        let service = &request.api.service;
+        // Stale tables would confirm a preview that is no longer true. The other two actions do not plan from the tables.
+        let (view, warning) =
+            match request.is_post() && !matches!(self, Self::ReleaseAlarm | Self::Transfer) {
+                true => (service.reads().latest(service.deadline()).await?, html! {}),
+                false => request.tables().await?,
+            };
         // The other actions have no form, because the link to them says everything.
         let form = match self {
             Self::PutTopic => Some(plans::topic_form(&request.fields, &view.tables)),

@@ -175,6 +175,10 @@ fn described(queues: &QueueConfig) -> String {
 pub(super) fn delete_topic(fields: &Fields, tables: &RouteTables) -> Checked<Plan> {
     let topic = fields.text("topic").to_owned();
     names::to_delete("topic", &topic)?;
+    // A browser changes these characters when it sends the form, so another topic would be deleted.
+    let sendable =
+        "no line break and no NUL; delete such a topic with `signpost topic delete`, or over HTTP";
+    require(!topic.contains(['\r', '\n', '\0']), "topic", sendable)?;
     system::refuse(tables, &topic)?;
     let (brokers, away) = told_of_deletion(tables, &topic, &pending::of_topic(tables, &topic));
     let preview = html! {
@@ -207,7 +211,13 @@ pub(super) fn drain_form(fields: &Fields) -> Html {
     }
 }
 
-pub(super) fn drain(fields: &Fields, tables: &RouteTables, service: &NameService) -> Checked<Plan> {
+/// `missing` are the brokers that only the brake keeps in the routes.
+pub(super) fn drain(
+    fields: &Fields,
+    tables: &RouteTables,
+    service: &NameService,
+    missing: &BTreeSet<String>,
+) -> Checked<Plan> {
     let (broker, reason) = (fields.text("broker"), fields.text("reason").trim());
     let broker = if tables.broker(broker).is_some() { broker } else { broker.trim() };
     names::registered("broker", broker)?;
@@ -221,7 +231,7 @@ pub(super) fn drain(fields: &Fields, tables: &RouteTables, service: &NameService
     }
     tables.require_finished_upgrade()?;
     let force = fields.given("force").is_some();
-    let refusal = run_blocking(|| service.refuse_unsafe_drain(tables, broker)).err();
+    let refusal = run_blocking(|| service.refuse_unsafe_drain(tables, broker, missing)).err();
     let preview = html! {
         p {
             "For " b { (duration(for_ms)) } " producers will send nothing to " b { (name(broker)) } "."

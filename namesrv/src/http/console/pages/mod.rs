@@ -2,7 +2,7 @@
 
 mod brokers;
 mod cluster;
-mod groups;
+mod consumers;
 mod history;
 mod topics;
 
@@ -21,7 +21,7 @@ pub(super) async fn show(
         Section::Brokers => brokers::page(request, caller).await,
         Section::Topics => topics::list(request).await,
         Section::Topic => topics::one(request).await,
-        Section::Groups => groups::page(request).await,
+        Section::Consumers => consumers::page(request).await,
         Section::Alarms => Ok(cluster::alarms(request, caller).await),
         Section::History => history::page(request).await,
         Section::Explain => history::explain(request).await,

@@ -72,7 +72,7 @@ pub(super) async fn one(request: &PageRequest) -> PageResult {
         div.heading {
             h1 { span.dim { "Topic " } bdi { (topic) } }
             div.row {
-                a.button href=(of_topic(Section::Groups.path())) { "Its consumers" }
+                a.button href=(of_topic(Section::Consumers.path())) { "Its consumers" }
                 a.button href=(of_topic(Section::History.path())) { "Its history" }
                 a.button href=(of_topic(ConsoleAction::PutTopic.path())) { @if route.is_some() { "Change" } @else { "Create" } }
                 @if route.is_some() { a.button.bad href=(of_topic(ConsoleAction::DeleteTopic.path())) { "Delete" } }

@@ -1,6 +1,9 @@
 //! Previews, and what follows them.
 
+use std::time::Duration;
+
 use super::*;
+use crate::fake_log::Rounds;
 
 #[tokio::test(start_paused = true)]
 async fn a_preview_changes_nothing_and_its_button_does_it_in_the_visitors_name() {
@@ -60,6 +63,36 @@ async fn nothing_is_done_that_the_preview_has_not_shown() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_follower_that_lags_does_not_confirm_a_preview_by_its_own_tables() {
+    let (scene, leaders_log, _leader) = ConsoleScene::follower();
+    let admin = scene.log_in(TOKEN).await;
+    let preview = scene.preview(&admin, DeleteTopic, &[("topic", "orders")]).await;
+    preview.says(200, &["no message will be deleted"]);
+    leaders_log.apply(RouteCommand::Register(registration("broker-a", 1, &["orders"])));
+    scene.log.set_rounds(Rounds::Hold);
+    let before = leaders_log.last_index();
+    assert_eq!(scene.confirm(&admin, DeleteTopic, &preview).await.status, 503);
+    assert_eq!(leaders_log.last_index(), before);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_followers_preview_of_a_drain_knows_which_brokers_the_brake_keeps() {
+    let (scene, leaders_log, _leader) = ConsoleScene::follower();
+    for log in [&leaders_log, &scene.log] {
+        log.apply(RouteCommand::SetClusterVersion(2));
+        log.apply(RouteCommand::Register(registration("live", 1, &["orders"])));
+        for name in ["m1", "m2", "m3", "m4", "m5", "m6"] {
+            let register = Register { lease_ttl_ms: 10_000, ..registration(name, 1, &["orders"]) };
+            log.apply(RouteCommand::Register(register));
+        }
+    }
+    tokio::time::sleep(Duration::from_secs(30)).await;
+    let fields = [("broker", "live"), ("for", "1h"), ("reason", "new disk"), ("force", "on")];
+    let preview = scene.preview(&scene.log_in(TOKEN).await, Drain, &fields).await;
+    preview.says(200, &["It is forced, although", "last writable queues of orders"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_change_keeps_what_it_does_not_name_and_warns_of_unread_queues() {
     let scene = ConsoleScene::new().await;
     let admin = scene.log_in(TOKEN).await;
@@ -112,6 +145,7 @@ async fn wrong_input_is_named_and_stays_in_the_form() {
     }
     let drain = [("broker", "broker-a"), ("for", "2"), ("reason", "r")];
     scene.preview(&admin, Drain, &drain).await.says(400, &["for: expected 1s to 720h"]);
+    scene.preview(&admin, DeleteTopic, &[("topic", "t\n")]).await.says(400, &["no line break"]);
     scene.preview(&admin, Transfer, &[("replica", "9")]).await.says(400, &["a member"]);
     scene.preview(&admin, ReleaseAlarm, &[("kind", "x")]).await.says(404, &["no alarm"]);
     let large = "x".repeat(40_000);

@@ -22,7 +22,7 @@ use crate::alarms::NAME_IN_TWO_CLUSTERS;
 use crate::fake_log::{FakeLog, master, registration, unregistration};
 use crate::http::{AdminToken, HttpApi, router};
 use crate::routes::command::{Register, RouteCommand};
-use crate::service::NameService;
+use crate::service::{NameService, call_handler};
 
 const TOKEN: &str = "an-admin-token-for-tests";
 const HOST: &str = "127.0.0.1:8876";
@@ -68,6 +68,17 @@ impl ConsoleScene {
             scene.call(&call, json!({"tokenSha256": hex::encode(token_hash(name))})).await;
         }
         scene
+    }
+
+    /// A follower with empty tables, and its leader with its log. Nothing is replicated between them.
+    fn follower() -> (Self, Arc<FakeLog>, Arc<NameService>) {
+        let [(leaders_log, leader), (log, service)] = [2, 1].map(|id| FakeLog::lead(id, |_| ()));
+        log.begin_term(2, 2);
+        // The new term has begun with an entry.
+        leaders_log.append_blank();
+        log.set_peer_of(2, call_handler(&leader));
+        let http = router(Arc::clone(&service), AdminToken::new(TOKEN).expect("long enough"));
+        (Self { log, service, http }, leaders_log, leader)
     }
 
     /// Registers a broker whose lease outlasts every test.

@@ -5,18 +5,10 @@ use std::time::Duration;
 use super::*;
 use crate::fake_log::Rounds;
 use crate::routes::command::BrokerKey;
-use crate::service::call_handler;
 
 #[tokio::test(start_paused = true)]
 async fn a_follower_shows_the_leaders_leases_and_compares_digests() {
-    let lead = |id| FakeLog::lead(id, |_| ());
-    let ((leaders_log, leader), (log, service)) = (lead(2), lead(1));
-    log.begin_term(2, 2);
-    // The new term has begun with an entry.
-    leaders_log.append_blank();
-    log.set_peer_of(2, call_handler(&leader));
-    let http = router(Arc::clone(&service), AdminToken::new(TOKEN).expect("long enough"));
-    let (scene, visitor) = (ConsoleScene { log, service, http }, Browser::new());
+    let ((scene, leaders_log, _leader), visitor) = (ConsoleScene::follower(), Browser::new());
     let register = |name| RouteCommand::Register(registration(name, 1, &["orders"]));
     leaders_log.apply(register("broker-a"));
     tokio::time::sleep(Duration::from_secs(30)).await;

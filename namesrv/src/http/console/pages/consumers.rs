@@ -74,5 +74,5 @@ pub(super) async fn page(request: &PageRequest) -> PageResult {
             ul { @for (broker, why) in &gaps { li { b { (name(broker)) } ": " (sentence(why)) } } }
         }
     };
-    Ok(Page::live(Section::Groups, "Consumer groups", body))
+    Ok(Page::live(Section::Consumers, "Consumer groups", body))
 }
