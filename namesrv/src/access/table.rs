@@ -109,7 +109,7 @@ impl AccessTable {
     }
 
     /// The broker that may call from this address without any other proof.
-    pub(crate) fn neighbour(&self, address: IpAddr) -> Option<Identity> {
+    pub(crate) fn holder_of_network(&self, address: IpAddr) -> Option<Identity> {
         let known = self.networks.iter().find(|(network, _)| network.contains(address));
         known.map(|(_, identity)| identity.clone())
     }

@@ -147,7 +147,7 @@ fn networks_prove_brokers_and_the_smallest_one_counts() {
         scene.add(name, network(of)).expect("added");
     }
     let at = |scene: &AccessScene, address: &str| {
-        scene.tables.access().neighbour(address.parse().expect("an address"))
+        scene.tables.access().holder_of_network(address.parse().expect("an address"))
     };
     assert_eq!(at(&scene, "10.1.2.3"), Some(identity("one", "network:10.1.2.3/32")));
     assert_eq!(at(&scene, "::ffff:10.1.2.4"), Some(identity("few", "network:10.1.0.0/16")));

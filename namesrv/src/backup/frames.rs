@@ -1,9 +1,5 @@
 //! The file format of a backup: frames, each of which is checked before its content is parsed.
-//!
-//! ```text
-//! file  = "SIGNPOST BACKUP\n" | format: 4 bytes | frames | an empty frame
-//! frame = length: 4 bytes | content | SHA-256 of all bytes of the file before it          (little-endian)
-//! ```
+//! `docs/BACKUP.md` shows the layout.
 
 use std::io::{self, Read};
 

@@ -141,7 +141,7 @@ impl NameService {
             GroupCall::AskForMaster { id } => locked.ask_for_master(id).await?.into(),
             GroupCall::SetInSync { master, master_epoch, in_sync_epoch, members } => {
                 let mut state = locked.look().await?;
-                // After a restore the former master keeps asking until the election. That must not fill the log.
+                // After a restore the former master repeats this request until an election. It must write no log entries.
                 if state.group.is_out_of_date() {
                     return Err(refused(&name, GroupRefusal::NotMaster));
                 }

@@ -18,7 +18,8 @@ pub(super) fn next_change(
     registered_epoch: i32,
     asker: Option<u64>,
 ) -> Option<GroupChange> {
-    // A replica may have heard a refused broker while it did not hear the member of that id (see `Controller::hear`).
+    // A broker that has the id of a live member is refused (`Controller::hear`). A replica that did not hear that member may
+    // still report this broker, so it is ignored here.
     let is_refused = |Heard { beat, .. }: &Heard| {
         group.master().is_some() && !beat.is_of_member(group) && evidence.is_alive(group, beat.id)
     };
@@ -56,9 +57,9 @@ pub(super) fn may_join(group: &Group, evidence: &GroupEvidence, id: u64) -> bool
     !group.is_foreign(id) || evidence.heard.iter().any(|of| of.beat.id == id && reports_log(of))
 }
 
-/// Whether this broker at the awaited address may lack the master's store, as when a volume is not mounted. That is so if
-/// this controller gave it its id, and its log is unknown, shorter than another one, or empty although the group has had
-/// a controller.
+/// Whether the broker at the awaited address may have started without the master's store, as when a volume is not mounted.
+/// It is suspected if this controller gave it its id, and its log is unknown, shorter than another member's, or empty
+/// although the group has had a controller.
 fn may_lack_store(group: &Group, evidence: &GroupEvidence, id: u64) -> bool {
     let bytes = |of: &Heard| length(of.beat.progress);
     let least =

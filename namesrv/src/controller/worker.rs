@@ -100,8 +100,7 @@ impl NameService {
     async fn watch_groups(self: &Arc<Self>) {
         let mut status = self.log.watch();
         while status.wait_for(|status| status.role == Role::Leader).await.is_ok() {
-            // A new leader may not have applied the last entries of the former one yet. By its tables, the slave with the
-            // latest log might not be in sync.
+            // A new leader first applies all entries of the former one. Otherwise it might choose from an outdated in-sync set.
             let Ok(round) = self.rounds.confirm(Instant::now() + DEADLINE).await else {
                 sleep(FIRST_PAUSE).await;
                 continue;

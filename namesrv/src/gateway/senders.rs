@@ -129,7 +129,7 @@ impl Shared {
         let access = &self.service.access;
         let holder = access.holder_of_certificate(connection.tls().names());
         holder.or_else(|| match need {
-            Need::Broker(_) | Need::Read => access.neighbour(host_of(connection)),
+            Need::Broker(_) | Need::Read => access.holder_of_network(host_of(connection)),
             _ => None,
         })
     }

@@ -117,8 +117,8 @@ pub enum GroupChange {
     ClaimId { id: u64, check_code: String },
     /// A broker is at this address. An unknown id was given by another controller.
     Join { id: u64, address: String },
-    /// Brokers know this master epoch, which is above the group's: the group is out of date. With the group's own epoch,
-    /// it means that the master was unknown and has now registered.
+    /// A broker reports a master epoch above the group's, so the group is out of date. If the epoch equals the group's,
+    /// this records that the unknown master has registered.
     Adopt { master_epoch: i32 },
     /// `former_epoch` is the master epoch that the evidence for `cause` belongs to.
     Elect { id: u64, former_epoch: i32, cause: ElectionCause },

@@ -41,7 +41,7 @@ type Signer = (Identity, Arc<SigningKey>);
 impl NameService {
     /// Admits a caller, after checking in this replica's tables that it has the rights in `need`. `address` is the
     /// caller's host. `call` is for logs and refusals, for example `PUT /v1/topics/{topic}` or `REGISTER_BROKER`.
-    /// `doubt` says why the request's signature does not count, if it has one that does not.
+    /// `doubt` is set if the request has a signature that was not accepted, and says why.
     ///
     /// Reads that this replica answers itself need no admitted caller: for them there is
     /// [`AccessControl::check`].
@@ -244,7 +244,7 @@ impl AccessControl {
     }
 
     /// The broker that may call from this address without any other proof.
-    pub(crate) fn neighbour(&self, address: IpAddr) -> Option<Identity> {
-        self.published.peek().tables.access().neighbour(address)
+    pub(crate) fn holder_of_network(&self, address: IpAddr) -> Option<Identity> {
+        self.published.peek().tables.access().holder_of_network(address)
     }
 }
