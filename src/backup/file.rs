@@ -50,7 +50,7 @@ impl FileKind {
         beginnings.into_iter().find_map(|(begins, kind)| bytes.starts_with(begins).then_some(kind))
     }
 
-    /// Why a file cannot be read as one of this kind: what it is instead, or else `why`.
+    /// Explains why a file cannot be read as this kind. If it is of another known kind, the text names that. Otherwise it is `why`.
     pub(crate) fn explain(self, path: &Path, why: impl ToString) -> String {
         let instead = match Self::of(path).filter(|found| *found != self) {
             None => return why.to_string(),
@@ -132,16 +132,21 @@ impl<'o> NewFile<'o> {
         read.map_err(|error| Failure::failed(format!("the backup is not saved: {error}")))
     }
 
-    /// Moves the backup that would be replaced aside, unless it is surely of the same cluster as `new`. When all disks were
-    /// lost, the replicas begin an empty cluster, and a scheduled job would replace the only good backup.
-    pub(super) fn keep_backup_of_other_cluster(&self, new: &Backup) -> Result<(), Failure> {
+    /// Moves the backup that would be replaced aside, unless `new` is surely a later state of the same cluster. After a loss
+    /// of disks, `new` may come from an empty cluster or from a replica that was behind.
+    pub(super) fn keep_irreplaceable_backup(&self, new: &Backup) -> Result<(), Failure> {
         let OutputFile { file, overwrite } = self.out;
         if !overwrite || !file.metadata().is_ok_and(|found| found.len() > 0) {
             return Ok(());
         }
         let (why, suffix) = match read(file).map(|former| former.header.origin) {
-            Ok(of) if of.cluster == new.header.origin.cluster => return Ok(()),
-            Ok(of) => ("is of another cluster", format!(".{}-{}", of.cluster, of.index)),
+            Ok(of) if of.cluster != new.header.origin.cluster => {
+                ("is of another cluster", format!(".{}-{}", of.cluster, of.index))
+            }
+            Ok(of) if of.index > new.header.origin.index => {
+                ("has a later index", format!(".{}-{}", of.cluster, of.index))
+            }
+            Ok(_) => return Ok(()),
             Err(_) => ("cannot be read", format!(".unreadable-{}", Utc::now().timestamp_millis())),
         };
         let mut name = file.clone().into_os_string();

@@ -66,7 +66,7 @@ impl<'f> FormerMembers<'f> {
         self.0.iter().map(line).collect()
     }
 
-    /// Fails if a member may still run at an address that is not among those of the new cluster's `others`. At those an
+    /// Fails if a member may still run, and its address is not in `others`, the new cluster's peers. At a listed address an
     /// empty replica has to answer later, which proves that the member is gone.
     pub(super) fn check_left_out(&self, others: &[&String]) -> Result<(), Failure> {
         let is_left_out = |member: &Member| !others.contains(&&member.peer);

@@ -187,7 +187,8 @@ async fn check_queues(client: &Client, document: &Document) -> Result<(), Failur
     )))
 }
 
-/// Whether the topic's own settings forbid writing. Its route cannot tell: a drain and `wipeWritePerm` hide the permission.
+/// Whether the topic's own settings seem to forbid writing: no drain, known `wipeWritePerm` or missing master explains
+/// its read-only route.
 async fn is_read_only(client: &Client, topic: &str, broker: &str) -> Result<bool, Failure> {
     let findings = match client.explain(topic, ReadMode::Linearizable).await {
         // The first release lacks this call. It has no drains either, so its route is trusted.

@@ -207,7 +207,7 @@ async fn save(options: &Save, format: Format) -> Result<(), Failure> {
             out.read_back()?
         }
     };
-    out.keep_backup_of_other_cluster(&backup)?;
+    out.keep_irreplaceable_backup(&backup)?;
     out.finish()?;
     let summary = Summary::of(&backup)?;
     Ok(output::answer(format, &summary, || summary.line(&options.out.file, "is saved"))?)

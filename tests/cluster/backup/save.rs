@@ -47,6 +47,13 @@ async fn with_one_replica_down_then_with_two_and_then_from_a_directory() {
     let read = signpost(&format!("backup inspect {} -o json", file("dir")), &[]).await.json();
     assert_eq!((&read["source"], &read["digest"]), (&"directory".into(), &whole["digest"]));
     assert_eq!(read["cluster"], whole["cluster"]);
+
+    let behind = cluster.data_dir(1);
+    let older =
+        format!("backup save {} --overwrite --from-dir {}", file("whole"), behind.display());
+    let kept = format!("whole.{}-{}", whole["cluster"].as_str().expect("a uuid"), whole["index"]);
+    signpost(&older, &[]).await.says(&["has a later index", &kept]);
+    assert!(dir.join(kept).exists());
 }
 
 #[tokio::test]
