@@ -77,6 +77,13 @@ pub(crate) struct Hosts {
     pub(crate) hosts: Vec<String>,
 }
 
+impl Hosts {
+    fn names(&self) -> Result<Vec<String>, Failure> {
+        let names = Some(listed(&self.hosts)).filter(|names| !names.is_empty());
+        names.ok_or_else(|| Failure::usage("--host is empty: give a host name or an IP address"))
+    }
+}
+
 /// How a certificate is made.
 #[derive(Debug, Args)]
 pub(crate) struct Issue {
@@ -117,7 +124,7 @@ pub(crate) fn make_files(action: &CertsAction) -> Result<MadeFiles, Failure> {
         CertsAction::Init { dir } => init(dir),
         CertsAction::Replica { id, hosts, issue } => {
             let name = replica_name(*id);
-            let made = make(&format!("replica-{id}"), &name, &listed(&hosts.hosts), issue, true)?;
+            let made = make(&format!("replica-{id}"), &name, &hosts.names()?, issue, true)?;
             let advice = format!(
                 "copy it to the host of replica {id}, readable by its user alone, and start the replica with\n  \
                  --tls-dir DIRECTORY\n"
@@ -126,7 +133,7 @@ pub(crate) fn make_files(action: &CertsAction) -> Result<MadeFiles, Failure> {
         }
         CertsAction::Broker { name, hosts, issue } => {
             let own = own_name(name, "broker")?;
-            let made = make(&format!("broker-{name}"), &own, &listed(&hosts.hosts), issue, false)?;
+            let made = make(&format!("broker-{name}"), &own, &hosts.names()?, issue, false)?;
             let advice = format!(
                 "copy it to the host of the broker. `signpost broker` takes it as\n  --tls-dir DIRECTORY\n\
                  and a stock broker as properties of its JVM\n  \
@@ -213,7 +220,7 @@ fn write_all(dir: &Path, files: &[(&'static str, &str, Readers)]) -> Result<Made
     if !dir.exists() {
         let (dir, above) = (&PathBuf::from_iter(dir.components()), parent(dir));
         fs::create_dir_all(above).map_err(|error| about(above, error))?;
-        // Whoever may write to the directory could replace the keys.
+        // Only the owner may write to the directory, because a writer could replace the keys.
         let draft = unfinished().permissions(Permissions::from_mode(0o755)).tempdir_in(above);
         let draft = draft.map_err(|error| not_written(dir, &error))?;
         let made = write_all(draft.path(), files)?;

@@ -38,7 +38,7 @@ pub(crate) fn read(
 }
 
 /// The key of `--import` that is to prove who calls the name cluster. A key that everybody has proves nothing, and is
-/// refused. Brokers decide themselves which keys they take.
+/// refused. `broker-key` skips this check, because each broker decides which keys it accepts.
 pub(crate) fn read_proof(file: &Path, access_key: Option<&str>) -> Result<SigningKey, Failure> {
     let key = read("import", file, access_key)?;
     if key.secret_key.reveal() == SHIPPED_SECRET {
@@ -67,7 +67,10 @@ fn signing_key(text: &str, wanted: Option<&str>) -> Result<SigningKey, String> {
         ([], Some(wanted)) => Err(format!("it has no accessKey {wanted}")),
         ([], None) => Err("it has no lines `accessKey: …` and `secretKey: …`".to_owned()),
         ([key], _) => Ok(key.clone()),
-        _ => Err(format!("it has several keys: choose by --access-key: {}", names.join(", "))),
+        _ => Err(format!(
+            "it has several keys: keep only one in the file. With --import, choose by --access-key: {}",
+            names.join(", ")
+        )),
     }
 }
 

@@ -72,6 +72,9 @@ const IDLE_THREAD_LIFE: Duration = Duration::from_millis(500);
 /// times as long. Its own default is a second.
 const PURGE_DELAY_MS: std::ffi::c_long = 25;
 
+/// How long the exit waits for threads that still block, for example in the lookup of a host. Signals are ignored by then.
+const LAST_WORK_MAX: Duration = Duration::from_secs(5);
+
 fn main() -> ExitCode {
     if std::env::var_os("MIMALLOC_PURGE_DELAY").is_none() {
         mimalloc::option_set(mimalloc::sys::mi_option_purge_delay, PURGE_DELAY_MS);
@@ -103,12 +106,10 @@ fn run(cli: Cli, conflicts: &[String]) -> Result<u8, Failure> {
     for doubt in settings::doubtful_variables(std::env::vars_os()).iter().chain(conflicts) {
         tracing::warn!("{doubt}");
     }
+    // `produce` may still be reading a pipe, which cannot be cancelled.
     let reads_input = matches!(cli.command, Command::Produce(_));
     let ended = runtime.block_on(dispatch(cli));
-    if reads_input {
-        // A read of stdin or of a pipe cannot be cancelled, and dropping the runtime would wait for it.
-        runtime.shutdown_background();
-    }
+    runtime.shutdown_timeout(if reads_input { Duration::ZERO } else { LAST_WORK_MAX });
     ended
 }
 
@@ -116,7 +117,7 @@ fn run(cli: Cli, conflicts: &[String]) -> Result<u8, Failure> {
 async fn dispatch(cli: Cli) -> Result<u8, Failure> {
     let format = cli.global.output;
     let target = cli.command.target();
-    // `produce` only reports that it has no route, so it has not shown what the replicas answered.
+    // `produce` says only that it has no route. All other commands have already printed the replicas' errors.
     let tells_answers = !matches!(cli.command, Command::Produce(_));
     let ended = match cli.command {
         Command::Dev(options) => dev::run(&options).await,

@@ -33,7 +33,7 @@ pub(crate) fn on_signals() -> io::Result<CancellationToken> {
             });
         }
         select(pin!(terminate.recv()), pin!(interrupt.recv())).await;
-        // It cannot be removed now, because the child processes write to it until they have stopped.
+        // The directory cannot be removed now, because the child processes write to it until they have stopped.
         if let Some(dir) = data_dir::left_behind() {
             output::complain(format!("the temporary data is left in {}", dir.display()));
         }
@@ -65,7 +65,7 @@ pub(crate) fn on_signals_or_hangup(on_stdin_close: bool) -> io::Result<Cancellat
     let stop = on_signals_or_stdin(on_stdin_close)?;
     if is_hangup_fatal() {
         let (mut hangup, stop) = (signal(SignalKind::hangup())?, stop.clone());
-        // It never counts as a second signal, because both the kernel and the shell send one.
+        // SIGHUP never counts as a second signal: when a terminal closes, both the kernel and the shell send it.
         tokio::spawn(async move {
             hangup.recv().await;
             stop.cancel();
@@ -74,7 +74,7 @@ pub(crate) fn on_signals_or_hangup(on_stdin_close: bool) -> io::Result<Cancellat
     Ok(stop)
 }
 
-/// Whether Linux says that this process does not ignore SIGHUP, which is the lowest bit of the mask.
+/// Whether SIGHUP would end this process. `nohup` ignores it, which sets the lowest bit of `SigIgn`.
 fn is_hangup_fatal() -> bool {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));

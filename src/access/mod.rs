@@ -108,6 +108,9 @@ pub(crate) async fn run(options: &AccessArgs, format: Format) -> Result<u8, Fail
             let written = client.set_broker_key(&key).await?.value;
             said(written, format!("calls to brokers are signed as {}", key.access_key))?;
         }
+        AccessAction::BrokerKey { clear: false, .. } => {
+            return Err(Failure::usage("give --import FILE or --clear"));
+        }
         AccessAction::BrokerKey { .. } => {
             let written = client.remove_broker_key().await?.value;
             said(written, "calls to brokers are not signed any more".to_owned())?;

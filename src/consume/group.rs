@@ -55,7 +55,7 @@ pub(super) async fn run(
     Ok(is_done)
 }
 
-/// A member that reads one topic, and does the group's other topics and tags no harm.
+/// Prepares a member for one topic. It fails if joining would make the group miss messages of other topics or tags.
 async fn member(
     mq: &Client,
     group: &str,

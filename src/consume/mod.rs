@@ -100,8 +100,15 @@ pub(crate) async fn run(options: &ConsumeArgs, format: Format) -> Result<u8, Fai
     if options.consumer_group.is_none() && (options.ordered || options.stored_within.is_some()) {
         return Err(Failure::usage("--ordered and --stored-within need --group"));
     }
-    if options.tag.as_ref().is_some_and(|tags| tags.contains(',')) {
-        output::complain("signpost: a comma is part of a tag; for several, write --tag 'A || B'");
+    if options.tag.as_ref().is_some_and(|tags| tags.contains(',') && !tags.contains("||")) {
+        let advice = "a comma is part of a tag; for several, write --tag 'A || B'";
+        // A group would skip the messages that were meant, for good.
+        if options.consumer_group.is_some() {
+            return Err(Failure::usage(format!(
+                "{advice}. For one tag with a comma, write --tag 'A,B ||'"
+            )));
+        }
+        output::complain(format!("signpost: {advice}"));
     }
     let stop = stop::on_signals()?;
     let (client, topic) = (options.target.client()?, options.topic.name());

@@ -169,7 +169,7 @@ impl QueueReader {
                 sleep(PAUSE).await;
                 continue;
             };
-            // Only the first message can be too old. The later ones are new, whatever the broker's clock says.
+            // A search by time may return the last message before that time, so only the first one is checked for its age.
             let first = *first.get_or_insert(next);
             for message in &found {
                 if message.queue_offset != first || message.store_timestamp_ms >= oldest_ms {

@@ -137,7 +137,7 @@ async fn survey(
             break;
         }
         tokio::time::sleep(PAUSE).await;
-        // A broker may have registered since, and the report shall show its topics with it.
+        // Topics are counted again, so that the report includes those of a broker that has just registered.
         counts = list_topics().await.iter().map(count).collect();
         tables = read_tables(servers, namespaces).await;
         let key = |one: &Difference| (one.kind, one.name.clone(), one.part.clone());

@@ -45,7 +45,7 @@ pub(super) fn of_kv(namespace: &str, values: BTreeMap<String, String>) -> Facts 
     values.into_iter().map(fact).collect()
 }
 
-/// A route, without its brokers' addresses: one slave that is missing shall be one difference, not one for each topic.
+/// The facts of a route. Addresses are left out, so that a missing slave is reported once and not for each topic.
 pub(super) fn of_route(topic: &str, route: &TopicRouteData) -> Facts {
     let mut facts = Facts::new();
     let mut add = |part: String, value: String| facts.insert((topic.to_owned(), part), value);

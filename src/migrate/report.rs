@@ -153,6 +153,12 @@ impl Report {
         steps
     }
 
+    /// Whether no replica has answered, or more than one has not. Clients would then depend on too few of them.
+    fn lacks_replicas(&self) -> bool {
+        let silent = self.of(Side::Signpost).filter(|server| server.problem.is_some()).count();
+        silent > 1 || silent == self.of(Side::Signpost).count()
+    }
+
     /// The steps that are needed before anything can be compared.
     fn unanswered(&self) -> Vec<String> {
         let failed = self.of(Side::Stock).filter(|server| server.problem.is_some());
@@ -163,7 +169,7 @@ impl Report {
             )
         };
         let mut steps: Vec<String> = failed.map(advice).collect();
-        if self.of(Side::Signpost).all(|server| server.problem.is_some()) {
+        if self.lacks_replicas() {
             steps.push(
                 "Get an answer from the replicas at their --remoting-advertise. If they refuse anonymous \
                  reads, give --signing-key-file or a certificate."
@@ -180,10 +186,9 @@ impl Report {
     /// What does not keep clients from moving, but must be known.
     fn remarks(&self) -> Vec<String> {
         let mut notes = Vec::new();
-        let has_replica = self.of(Side::Signpost).any(|server| server.problem.is_none());
         for server in &self.servers {
             let address = &server.address;
-            if server.side == Side::Signpost && server.problem.is_some() && has_replica {
+            if server.side == Side::Signpost && server.problem.is_some() && !self.lacks_replicas() {
                 notes.push(format!(
                     "The replica {address} was not compared. The others have a quorum."
                 ));

@@ -149,7 +149,7 @@ impl NameServer {
         }
     }
 
-    /// A read. It is tried twice, because one of 100,000 may meet a closed connection or a full queue.
+    /// Sends a read, and retries it once. Among 100,000 reads, one may meet a closed connection or a full queue.
     async fn ask(&self, code: i32, fields: &[(&str, &str)]) -> Result<RemotingCommand, String> {
         let asked = RemotingCommand::request(code).with_ext(fields.iter().copied().collect());
         let attempt = || self.client.invoke(&self.address, asked.clone(), self.timeout);

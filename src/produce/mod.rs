@@ -4,11 +4,13 @@
 //! | --- | --- |
 //! | [`options`] | the command line |
 //! | [`source`] | the messages: one many times, or a file's lines |
+//! | [`pace`] | when `--rate` allows each message |
 //! | [`in_order`] | how messages with an order key are sent |
 //! | [`tally`] | what became of the sends, and how long they took |
 
 mod in_order;
 mod options;
+mod pace;
 mod source;
 mod tally;
 
@@ -27,6 +29,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use self::in_order::{TOGETHER_MAX, together};
 pub(crate) use self::options::ProduceArgs;
+use self::pace::Pace;
 use self::source::MessageSource;
 use self::tally::Tally;
 use crate::failure::{FAILED, Failure};
@@ -40,12 +43,8 @@ const TELL_FAILURES_EVERY: Duration = Duration::from_secs(5);
 struct Job {
     options: ProduceArgs,
     producer: Producer,
-    /// Time between two messages; None: no limit.
-    spacing: Option<Duration>,
-    begun: Instant,
-    /// The messages, and how many have been taken.
-    source: tokio::sync::Mutex<(MessageSource, u64)>,
-    /// The lock needs no poisoning: a worker that panics while counting fails the command anyway.
+    /// The messages, and their pace if `--rate` limits it.
+    source: tokio::sync::Mutex<(MessageSource, Option<Pace>)>,
     tally: Mutex<Tally>,
     progress: ProgressBar,
     stop: CancellationToken,
@@ -61,12 +60,10 @@ pub(crate) async fn run(options: ProduceArgs, format: Format) -> Result<u8, Fail
     let source = source.ok_or_else(|| Failure::failed("stopped before anything was sent"))??;
     let config = options.config()?;
     let producer = Producer::start(&options.target.client()?, config.clone());
-    let count = source.count();
+    let (count, begun) = (source.count(), Instant::now());
     let job = Arc::new(Job {
         producer: producer.map_err(Failure::usage)?,
-        spacing: options.rate.map(|rate| Duration::from_secs(1) / rate),
-        begun: Instant::now(),
-        source: tokio::sync::Mutex::new((source, 0)),
+        source: tokio::sync::Mutex::new((source, options.rate.map(Pace::new))),
         tally: Mutex::new(Tally::new(options.topic.name())),
         progress: progress(count)?,
         stop,
@@ -83,58 +80,55 @@ pub(crate) async fn run(options: ProduceArgs, format: Format) -> Result<u8, Fail
     }
     drop(telling);
     job.producer.close().await;
-    let elapsed = job.begun.elapsed();
+    let elapsed = begun.elapsed();
     job.progress.finish_and_clear();
-    let stopped_at = job.source.lock().await.0.lines_read().filter(|_| job.stop.is_cancelled());
-    // A pipe may have no end, so that a signal is the normal way to finish.
+    let source = &job.source.lock().await.0;
+    let stopped_at = source.lines_read().filter(|_| job.stop.is_cancelled());
+    // A pipe may have no end, so a signal is the normal way to finish. But what was taken from it cannot be put back.
     let is_file = match &job.options.input {
         Some(path) if path == Path::new("-") => Path::new("/dev/stdin").is_file(),
         path => path.as_deref().is_some_and(Path::is_file),
     };
-    if let Some((read, false)) = stopped_at.filter(|_| is_file) {
+    if let Some((read, false)) = stopped_at.filter(|_| is_file || source.has_buffered_input()) {
         let text =
             format!("stopped after {read} messages were read: the rest of the input is not sent");
         input = input.and(Err(io::Error::other(text)));
     }
     let mut report = job.tally.lock();
     report.finish(count.or(stopped_at.map(|(read, _)| read)), elapsed);
-    output::answer(format, &*report, || report.to_string())?;
-    // An input error must not hide exit code 2, which says that some sends have an unknown outcome.
+    let shown = output::answer(format, &*report, || report.to_string());
+    // An error of the input or output must not hide exit code 2, which says that some sends have an unknown outcome.
     let code = report.exit_code();
-    input.map(|()| code).map_err(|error| Failure { code: code.max(FAILED), ..error.into() })
+    let ended = shown.and(input).map(|()| code);
+    ended.map_err(|error| Failure { code: code.max(FAILED), ..error.into() })
 }
 
 impl Job {
     /// The next messages, once `--rate` allows them. `None` means that there are no more, or that the command was stopped.
     async fn next(&self) -> io::Result<Option<Vec<Message>>> {
         let next = async {
-            let (messages, before) = self.take().await?;
-            if let Some(spacing) = self.spacing.filter(|_| !messages.is_empty()) {
-                sleep_until(self.begun + spacing.mul_f64(before as f64)).await;
+            let (messages, due) = self.take().await?;
+            if let Some(due) = due.filter(|_| !messages.is_empty()) {
+                sleep_until(due).await;
             }
             Ok((!messages.is_empty()).then_some(messages))
         };
         self.stop.run_until_cancelled(next).await.unwrap_or(Ok(None))
     }
 
-    /// Takes the next messages from the source, and tells how many were taken before.
-    async fn take(&self) -> io::Result<(Vec<Message>, u64)> {
-        let (source, taken) = &mut *self.source.lock().await;
-        let before = *taken;
+    /// Takes the next messages from the source, and tells when they are due.
+    async fn take(&self) -> io::Result<(Vec<Message>, Option<Instant>)> {
+        let (source, pace) = &mut *self.source.lock().await;
         let messages = match self.options.batch {
             Some(messages) => source.next(messages.into()).await?,
-            None if self.options.order_key.is_some() => source.next_ready(self.due(before)).await?,
+            None if self.options.order_key.is_some() => {
+                let most = pace.as_ref().map_or(u64::MAX, Pace::due);
+                source.next_ready(most.min(TOGETHER_MAX)).await?
+            }
             None => source.next(1).await?,
         };
-        *taken += messages.len() as u64;
-        Ok((messages, before))
-    }
-
-    /// How many messages `--rate` allows now, after `taken` messages.
-    fn due(&self, taken: u64) -> u64 {
-        let Some(spacing) = self.spacing else { return TOGETHER_MAX };
-        let due = self.begun.elapsed().as_nanos() / spacing.as_nanos().max(1) + 1;
-        u64::try_from(due).unwrap_or(u64::MAX).saturating_sub(taken).clamp(1, TOGETHER_MAX)
+        let due = pace.as_mut().map(|pace| pace.take(messages.len()));
+        Ok((messages, due))
     }
 
     /// Sends a batch or one message. The caller counts an error that is returned.

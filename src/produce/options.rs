@@ -76,7 +76,7 @@ pub(crate) struct ProduceArgs {
     /// The producer group
     #[arg(long, value_name = "NAME", default_value_t = ProducerConfig::default().group)]
     pub(crate) group: String,
-    /// At most this many messages a second [default: as fast as they are acknowledged]
+    /// Messages a second. After a pause, at most half a second's messages are sent at once [default: as fast as they are acknowledged]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) rate: Option<u32>,
     /// The maximum number of sends in progress at once

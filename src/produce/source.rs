@@ -3,13 +3,16 @@
 
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use signpost_producer::Message;
 use tokio::fs::File;
 use tokio::io::{AsyncBufRead, AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _};
-use tokio_util::io::{ReaderStream, StreamReader};
+use tokio_util::io::{InspectReader, ReaderStream, StreamReader};
 
 use super::options::{BODY_BYTES_MAX, ProduceArgs};
 use crate::failure::{Failure, about};
@@ -57,6 +60,11 @@ impl MessageSource {
         Some((lines.read, lines.is_at_end))
     }
 
+    /// Whether bytes were taken from the input that have not become a message yet.
+    pub(super) fn has_buffered_input(&self) -> bool {
+        matches!(self, Self::Lines(lines) if lines.buffered_bytes.load(Relaxed) > 0)
+    }
+
     /// The next `most` messages, fewer at the end; empty: there are no more.
     /// Fails when the file cannot be read, or a line is longer than a body may be. Then there are no more.
     pub(super) async fn next(&mut self, most: u64) -> io::Result<Vec<Message>> {
@@ -92,14 +100,29 @@ pub(super) struct Lines {
     broken: Option<io::Error>,
     /// How many messages were read, including those of a batch that was never completed.
     read: u64,
+    /// How many bytes were taken from the input after the last complete line.
+    buffered_bytes: Arc<AtomicUsize>,
     is_at_end: bool,
 }
 
 impl Lines {
     fn of(input: impl AsyncRead + Send + Unpin + 'static, like: Message) -> Self {
+        let buffered_bytes = Arc::new(AtomicUsize::new(0));
+        let counted = Arc::clone(&buffered_bytes);
+        let input = InspectReader::new(input, move |bytes| {
+            counted.fetch_add(bytes.len(), Relaxed);
+        });
         // `ReaderStream` reads nothing after the first end. A terminal reports its end only once, and would block the next read.
         let reader = Box::new(StreamReader::new(ReaderStream::with_capacity(input, READ_BYTES)));
-        Self { reader, like, encoding: None, broken: None, read: 0, is_at_end: false }
+        Self {
+            reader,
+            like,
+            encoding: None,
+            broken: None,
+            read: 0,
+            buffered_bytes,
+            is_at_end: false,
+        }
     }
 
     async fn take(&mut self, most: u64, only_ready: bool) -> io::Result<Vec<Message>> {
@@ -140,6 +163,7 @@ impl Lines {
         let mut line = Vec::new();
         if encoding == Encoding::Utf8 {
             (&mut self.reader).take(BODY_BYTES_MAX as u64 + 2).read_until(b'\n', &mut line).await?;
+            self.buffered_bytes.fetch_sub(line.len(), Relaxed);
         } else {
             line = self.utf16(encoding).await?;
         }
@@ -167,6 +191,7 @@ impl Lines {
         let mut start = Vec::new();
         (&mut self.reader).take(longest).read_to_end(&mut start).await?;
         let (encoding, mark) = Encoding::of(&start);
+        self.buffered_bytes.fetch_sub(mark, Relaxed);
         let rest = std::mem::replace(&mut self.reader, Box::new(tokio::io::empty()));
         self.reader = Box::new(io::Cursor::new(start.split_off(mark)).chain(rest));
         Ok(*self.encoding.insert(encoding))
@@ -185,6 +210,7 @@ impl Lines {
             self.reader.read_exact(&mut unit).await.map_err(|_| damaged())?;
             units.push(encoding.unit(unit));
         }
+        self.buffered_bytes.fetch_sub(2 * units.len(), Relaxed);
         String::from_utf16(&units).map(String::into_bytes).map_err(|_| damaged())
     }
 }
@@ -194,6 +220,23 @@ mod tests {
     use tokio::io::AsyncWriteExt as _;
 
     use super::*;
+
+    #[tokio::test]
+    async fn input_that_was_read_and_is_no_message_yet_is_noticed() {
+        for (text, is_left) in [
+            (&b"a\r\n"[..], false),
+            (b"\xEF\xBB\xBFa\n", false),
+            (b"\xFF\xFEa\0\n\0", false),
+            (b"a\nb\n", true),
+            (b"a", true),
+        ] {
+            let (mut pipe, input) = tokio::io::duplex(64);
+            pipe.write_all(text).await.expect("written");
+            let mut source = MessageSource::Lines(Lines::of(input, Message::new("T", "")));
+            source.next(1).now_or_never();
+            assert_eq!(source.has_buffered_input(), is_left, "{text:?}");
+        }
+    }
 
     fn lines(text: &[u8]) -> MessageSource {
         let like = Message::new("t", "").with_tag("A");

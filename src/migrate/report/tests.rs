@@ -67,6 +67,11 @@ fn what_was_not_compared_is_never_called_ready() {
     empty[..2].iter_mut().for_each(|server| server.brokers = 0);
     assert!(!judged(empty).ready);
 
+    let mut one_of_three = servers(&[3]);
+    one_of_three.push(one_of_three[3].clone());
+    let one_of_three = judged(one_of_three);
+    assert!(!one_of_three.ready && one_of_three.notes.is_empty(), "{one_of_three}");
+
     let mut one_down = servers(&[3]);
     one_down[0].runs_controller = true;
     let one_down = judged(one_down);

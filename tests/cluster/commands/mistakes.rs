@@ -38,6 +38,11 @@ async fn what_people_type_works_or_is_answered_with_what_is_right() {
     let deleted = signpost("topic delete order", &variables).await;
     deleted.exits(0, &["there was no topic order,", "did you mean orders?", "broker that is away"]);
     signpost("topic create orders --brokers ,", &variables).await.exits(64, &["at least one name"]);
+    signpost("certs replica 1 --host ,", &[]).await.exits(64, &["--host is empty"]);
+    let token = cluster.data_dir(1).join("admin-token");
+    let line =
+        format!("access broker-key --namesrv {} --token-file {}", cluster.http(1), token.display());
+    signpost(&line, &[("SIGNPOST_CLEAR", "false")]).await.exits(64, &["--import FILE or --clear"]);
     let status = signpost("status", &variables).await;
     assert_eq!((status.code, status.stdout.lines().count()), (0, 4), "{status:?}");
 

@@ -28,6 +28,7 @@ async fn a_group_goes_on_where_it_has_stopped_and_its_lag_is_listed() {
         bodies(&run(&format!("consume orders -o json {options}")).await.ok()).concat()
     };
     assert_eq!(bodies("").await, "abc");
+    assert_eq!(run("consume orders --group billing --tag A,B").await.code, 64, "it would skip all");
     assert_eq!(bodies("--group billing --count 1").await, "a");
 
     // Nobody reads the output, so nothing is consumed.
@@ -50,7 +51,7 @@ async fn a_group_goes_on_where_it_has_stopped_and_its_lag_is_listed() {
     for (line, code, said) in [
         ("consume orders --group a.b", 64, "is no consumer group"),
         ("consume orders --group g --tag ||", 64, "expected * alone"),
-        ("consume orders --group g --tag new,paid", 0, "--tag 'A || B'"),
+        ("consume orders --tag new,paid", 0, "--tag 'A || B'"),
         ("consume orders --ordered", 64, "need --group"),
         ("consume order --group g", 1, "did you mean orders?"),
         ("consumers nobody", 1, "has no member and no progress"),
@@ -182,4 +183,11 @@ async fn a_stopped_produce_says_that_input_is_left() {
     let mut producer = cluster.spawn("produce", &line);
     program::gets(&mut program::member(&mq, "h", "piped").await, &["piped"]).await;
     producer.stop().await;
+    // But lines that were taken from the pipe cannot be put back.
+    std::fs::write(&input, "left\n".repeat(1000)).expect("written");
+    program::create(&mq, "left", 1, 1).await;
+    let mut producer = cluster.spawn("left", &line.replace("piped", "left"));
+    program::gets(&mut program::member(&mq, "left", "left").await, &["left"]).await;
+    assert_eq!(producer.try_stop().await.code(), Some(1));
+    assert!(producer.log().contains("the rest of the input is not sent"));
 }

@@ -90,6 +90,18 @@ async fn a_broker_is_started_when_it_listens_even_without_a_name_cluster() {
 }
 
 #[tokio::test]
+async fn a_broker_ends_although_a_thread_still_waits_for_systemd() {
+    let mut cluster = Cluster::prepare(Settings::calm()).await;
+    let (address, socket) = (cluster.port(), NotifySocket::open(&cluster, "broker"));
+    let filler = UnixDatagram::unbound().expect("a socket");
+    filler.set_nonblocking(true).expect("a socket");
+    while filler.send_to(b"x", cluster.path("broker.sock")).is_ok() {}
+    let mut broker = cluster.start_broker_by(&socket.launcher, "a", address, &[]);
+    until("it listens", || tokio::net::TcpStream::connect(address)).await;
+    broker.stop().await;
+}
+
+#[tokio::test]
 async fn health_tells_live_from_ready_from_a_quorum_without_a_certificate() {
     let certificates = Certificates::create().await;
     let cluster =
