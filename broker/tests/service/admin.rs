@@ -122,7 +122,6 @@ async fn queues_groups_and_progress_are_shown_as_mqadmin_reads_them() {
 async fn metrics_have_rocketmq_s_names() {
     let stage = Stage::start(&["--metrics-listen=127.0.0.1:0", "--lease-ttl=60s"]).await;
     stage.producer().store("T", 0, &["a", "bcd"]).await;
-    stage.producer().store_delayed("T", 0, "18", "counted when it is delivered").await;
     let consumer = stage.consumer(&["T"]).await;
     assert_eq!(consumer.pull("T", 0, 0).await.messages.len(), 2);
     assert_eq!(consumer.commit("T", "0", "1").await, 0);
@@ -132,7 +131,6 @@ async fn metrics_have_rocketmq_s_names() {
     let labels = r#"cluster="DefaultCluster",node_type="broker",node_id="broker-a""#;
     for (name, further_labels, value) in [
         ("messages_in_total", r#",topic="T",is_system="false""#, 2),
-        ("messages_in_total", r#",topic="SCHEDULE_TOPIC_XXXX",is_system="true""#, 1),
         ("throughput_in_total", r#",topic="T",is_system="false""#, 4),
         ("messages_out_total", r#",topic="T",consumer_group="g",is_retry="false""#, 2),
         ("consumer_lag_messages", r#",topic="T",consumer_group="g""#, 1),
@@ -147,6 +145,12 @@ async fn metrics_have_rocketmq_s_names() {
         assert_contains(&said, &[&format!("rocketmq_{name}{{{labels}{further_labels}}} {value}")]);
     }
     assert!(said.contains("rocketmq_storage_size{") && answer.status == 200, "{said}");
+    // This comes after the check of the reads under way, because the broker reads a delayed message in the background.
+    stage.producer().store_delayed("T", 0, "18", "counted when it is delivered").await;
+    let said = scrape().await.unwrap().text();
+    for rest in [r#""T",is_system="false"} 2"#, r#""SCHEDULE_TOPIC_XXXX",is_system="true"} 1"#] {
+        assert_contains(&said, &[&format!("rocketmq_messages_in_total{{{labels},topic={rest}")]);
+    }
     // Counters are removed with their group (207), and with their topic (215).
     for (code, name, left) in [(207, ("groupName", "g"), 2), (215, ("topic", "T"), 0)] {
         assert_eq!(consumer.call(code, &[name]).await.code, 0);
