@@ -169,10 +169,15 @@ impl Store {
     }
 
     /// Removes the segments before a log offset, at which a segment must begin.
-    fn drop_before(&self, log_offset: u64) -> Result<(), StoreError> {
+    pub(super) fn drop_before(&self, log_offset: u64) -> Result<(), StoreError> {
         let had_room = self.append_ends(log_offset)?;
         self.reader.0.derived.free_reserve()?;
-        let task = Task::Run(Box::new(move |checkpointer| checkpointer.drop_before(log_offset)));
+        let reader = self.reader.clone();
+        let task = Task::Run(Box::new(move |checkpointer| {
+            // A slave may have begun to cut its log since this offset was chosen.
+            let is_kept = log_offset > reader.confirm_offset();
+            if is_kept { Ok(()) } else { checkpointer.drop_before(log_offset) }
+        }));
         checkpointer::ask(&self.checkpointer, task)?;
         // If the disk was too full for the queues' ends, only the checkpoint has them. Now there may be room.
         if had_room { Ok(()) } else { self.append_ends(log_offset).map(drop) }

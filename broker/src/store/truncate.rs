@@ -52,9 +52,13 @@ impl Writer {
         if replay(&*self.disk, self.options.log_id, log_min, end, &mut look)?.end != self.end {
             return Err(StoreError::Diverged(format!("no record begins at {end}")));
         }
-        // If the disk is full, this checkpoint fails before anything has been changed.
-        checkpointer::ask(&self.checkpointer, Task::Checkpoint)?;
+        // Lowering the confirm offset stops further removals by retention. The checkpoint waits for one that has begun.
         self.reader.confirm(|confirmed| confirmed.offset = confirmed.offset.min(end));
+        // If the disk is full, this checkpoint fails before any file has been changed.
+        checkpointer::ask(&self.checkpointer, Task::Checkpoint)?;
+        if self.reader.log_start() > end {
+            return Err(StoreError::Diverged(format!("retention has removed it up to {end}")));
+        }
         let cut = self.cut(end, has_deletion);
         cut.map_err(|error| self.log.failure.set("cut the log", &error))
     }

@@ -248,6 +248,21 @@ async fn a_slave_whose_master_has_removed_what_comes_next_begins_anew() {
 }
 
 #[tokio::test]
+async fn retention_keeps_a_segment_that_a_slave_has_begun_to_cut() {
+    let master = master_of(&SimDisk::default(), MASTER, 1).await;
+    send(&master, 0..42).await;
+    let slave = MasterLog::of(&master).await.slave_on(&SimDisk::default(), SLAVE).await;
+    let last = slave.reader().segment_start(slave.reader().written() - 1).unwrap();
+    for (confirmed, log_start) in [(last - 1, 0), (last, last)] {
+        slave.reader().confirm(|known| known.offset = confirmed);
+        std::thread::scope(|scope| scope.spawn(|| slave.drop_before(last)).join())
+            .unwrap()
+            .unwrap();
+        assert_eq!(slave.reader().log_start(), log_start);
+    }
+}
+
+#[tokio::test]
 async fn a_start_that_fails_before_the_member_has_a_role_confirms_nothing() {
     let disk = SimDisk::default();
     let master = master_of(&disk, MASTER, 1).await;
