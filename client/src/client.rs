@@ -77,6 +77,7 @@ impl Client {
         }
         let call_timeout = options.call_timeout.min(DURATION_MAX);
         options.attempt_timeout = options.attempt_timeout.min(DURATION_MAX);
+        options.connect_timeout = options.connect_timeout.min(DURATION_MAX);
         options.hedge_after = options.hedge_after.min(DURATION_MAX);
         // A caller that names a single replica may mean just this one. And each replica has its own admin token.
         let is_of_cluster = authorities.len() > 1 && options.admin_token.is_none();

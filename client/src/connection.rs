@@ -85,8 +85,8 @@ impl Endpoint {
         deadline: Instant,
     ) -> Result<RawAnswer, Cause> {
         let mut sent = false;
-        let ended = timeout_at(deadline, self.exchange(dialer, options, request, &mut sent)).await;
-        ended.unwrap_or_else(|_elapsed| {
+        let exchange = self.exchange(dialer, options, request, deadline, &mut sent);
+        timeout_at(deadline, exchange).await.unwrap_or_else(|_elapsed| {
             let replica = &self.authority;
             Err(if sent {
                 Cause::NoAnswer(format!("{replica} did not answer in time"))
@@ -101,14 +101,16 @@ impl Endpoint {
         dialer: &Arc<dyn Dial>,
         options: &Options,
         mut request: Request<Full<Bytes>>,
+        deadline: Instant,
         sent: &mut bool,
     ) -> Result<RawAnswer, Cause> {
         let replica = &self.authority;
         loop {
             let (mut sender, pooled) = match self.take_idle(options).await {
                 Some(sender) => (sender, true),
-                None => match self.connect(dialer, options).await {
+                None => match self.connect(dialer, options, deadline).await {
                     Ok(sender) => (sender, false),
+                    Err(cause) if Instant::now() >= deadline => return Err(cause),
                     // An earlier, slow attempt may have left a connection meanwhile.
                     Err(cause) => (self.take_idle(options).await.ok_or(cause)?, true),
                 },
@@ -155,15 +157,17 @@ impl Endpoint {
         }
     }
 
-    /// Connects within the connect timeout. A slower attempt goes on in the background, and leaves its connection to a
-    /// later request. Otherwise a replica could never be reached while DNS, for example, takes longer than that timeout.
+    /// Connects within the connect timeout, and by the deadline. A slower attempt goes on in the background, and leaves its
+    /// connection to a later request. Otherwise a replica could never be reached while DNS, for example, takes longer.
     async fn connect(
         self: &Arc<Self>,
         dialer: &Arc<dyn Dial>,
         options: &Options,
+        deadline: Instant,
     ) -> Result<Sender, Cause> {
+        let until = deadline.min(Instant::now() + options.connect_timeout);
         let mut opening = Box::pin(Arc::clone(self).open(Arc::clone(dialer)));
-        let opened = timeout(options.connect_timeout, &mut opening).await.unwrap_or_else(|_| {
+        let opened = timeout_at(until, &mut opening).await.unwrap_or_else(|_| {
             let (endpoint, options) = (Arc::clone(self), options.clone());
             tokio::spawn(async move {
                 if let Ok(_permit) = endpoint.slow_connects.try_acquire()

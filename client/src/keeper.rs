@@ -130,6 +130,9 @@ impl LeaseKeeper {
 
     /// Reports a change of the broker's topics. [`LeaseStatus::settled`] tells when it has been acknowledged.
     pub fn change_topics(&self, change: TopicChange) {
+        if change == TopicChange::default() {
+            return;
+        }
         // The status's lock covers both lines, as in `publish`. So a caller that waits for `settled` after this also
         // waits for this change. Sending fails only after the keeper has stopped.
         self.status_sender.send_modify(|status| {

@@ -176,7 +176,8 @@ impl Replicas {
 }
 
 impl Replica {
-    /// Whether this replica was not given, was removed, or keeps failing. If that holds for all, every one may be asked.
+    /// Whether this replica was not given, was removed, or keeps failing. Only if all replicas are gone are removed
+    /// ones and other members asked.
     fn is_gone(&self) -> bool {
         self.is_member_only || self.removed || self.failures >= FAILURES_OF_ONE_GONE
     }

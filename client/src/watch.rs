@@ -109,7 +109,7 @@ impl Client {
         let options = WatchOptions { wait: within(options.wait, MAX_WAIT), poll, probe, ..options };
         let watch = RouteWatch::with_task(|wanted, table_sender| {
             let client = self.clone();
-            WatchTask { client, options, wanted, table_sender, failures: 0, trouble: None }.run()
+            WatchTask { client, options, wanted, table_sender, trouble: None }.run()
         });
         watch.topics.send_replace(topics);
         Ok(watch)
@@ -189,7 +189,6 @@ struct WatchTask {
     options: WatchOptions,
     wanted: watch::Receiver<BTreeSet<String>>,
     table_sender: watch::Sender<Arc<RouteTable>>,
-    failures: u32,
     /// The problem that was last warned of. `None` means that the routes are current.
     trouble: Option<&'static str>,
 }
@@ -198,19 +197,28 @@ impl WatchTask {
     /// Runs until it is cancelled or the watch is dropped.
     async fn run(mut self) {
         let has_topics = |topics: &BTreeSet<String>| !topics.is_empty();
+        // These are counted apart, because an overloaded replica may refuse long polls and still answer other reads.
+        let (mut failed_reads, mut failed_polls) = (0, 0);
         while let Ok(topics) = self.wanted.wait_for(has_topics).await.map(|now| now.clone()) {
             let generation = self.client.history().borrow().generation;
             let read = self.read(&topics).await;
             self.report(&read);
             match read {
                 Ok(answer) => {
-                    self.failures = 0;
+                    failed_reads = 0;
                     self.publish(&topics, generation, answer);
-                    self.long_poll(&topics).await;
+                    let begun = Instant::now();
+                    let polled = self.long_poll(&topics).await;
+                    if begun.elapsed() >= MAX_PAUSE {
+                        failed_polls = 0;
+                    }
+                    if polled.is_err() {
+                        self.pause(&mut failed_polls).await;
+                    }
                 }
                 Err(error) => {
                     tracing::debug!(%error, "cannot read routes; the cached routes stay in use");
-                    self.pause().await;
+                    self.pause(&mut failed_reads).await;
                 }
             }
         }
@@ -253,7 +261,7 @@ impl WatchTask {
     }
 
     /// Waits for changes until the periodic full read is due, the topics change or the replica fails.
-    async fn long_poll(&mut self, topics: &BTreeSet<String>) {
+    async fn long_poll(&self, topics: &BTreeSet<String>) -> Result<(), Cause> {
         let WatchOptions { poll, probe, .. } = self.options;
         // Only a full read shows that a problem is over.
         let (begun, poll) = (Instant::now(), self.trouble.map_or(poll, |_| poll.min(2 * probe)));
@@ -261,10 +269,10 @@ impl WatchTask {
             let table = self.table_sender.borrow().clone();
             let generation = self.client.history().borrow().generation;
             if generation != table.generation {
-                return;
+                return Ok(());
             }
             let chosen = self.client.shared.replicas.lock().next(Instant::now(), &[]);
-            let Some(endpoint) = chosen else { return };
+            let Some(endpoint) = chosen else { return Ok(()) };
             // This is a clone, so `run` still sees a change on its own receiver.
             let mut wanted = self.wanted.clone();
             let names = topics.iter().map(String::as_str);
@@ -273,17 +281,20 @@ impl WatchTask {
                 biased;
                 answered = self.client.shared.attempt_once(&request, Arc::clone(&endpoint)) => answered,
                 Err(cause) = self.probe(&endpoint, begun) => Err(cause),
-                _ = wanted.changed() => return,
-                () = sleep_until(begun + poll) => return,
+                _ = wanted.changed() => return Ok(()),
+                () = sleep_until(begun + poll) => return Ok(()),
             };
-            match answered.and_then(RawAnswer::parse) {
-                Ok(answer) => self.publish(topics, generation, answer),
-                Err(cause) => {
-                    let replica = &endpoint.authority;
-                    tracing::debug!(%replica, %cause, "no longer waiting at this replica");
-                    self.client.shared.replicas.lock().failed(endpoint.number, Instant::now());
-                    return self.pause().await;
-                }
+            // An answer counts as a probe, because no probe is sent while answers come in short intervals.
+            let published = answered.and_then(|raw| {
+                let has_quorum = self.check_replica(&endpoint, &raw, begun);
+                self.publish(topics, generation, raw.parse()?);
+                has_quorum
+            });
+            if let Err(cause) = &published {
+                let replica = &endpoint.authority;
+                tracing::debug!(%replica, %cause, "no longer waiting at this replica");
+                self.client.shared.replicas.lock().failed(endpoint.number, Instant::now());
+                return published;
             }
         }
     }
@@ -294,21 +305,33 @@ impl WatchTask {
         loop {
             sleep(self.options.probe).await;
             let raw = self.client.shared.attempt_once(&request, Arc::clone(endpoint)).await?;
-            self.client.look_for_members(&raw);
-            let age = raw.freshness.quorum_age_ms.map(Duration::from_millis);
-            // A replica that has had no quorum since its start reports no age. Use the time since the last full read.
-            let age = age.or(raw.headers.contains_key(headers::INDEX).then(|| begun.elapsed()));
-            if age.is_some_and(|age| age > self.options.max_quorum_age) {
-                self.client.shared.replicas.lock().lacks_quorum(endpoint.number);
-                return Err(Cause::NoAnswer("it has lost its quorum".to_owned()));
-            }
+            self.check_replica(endpoint, &raw, begun)?;
         }
     }
 
-    async fn pause(&mut self) {
-        let jitter = &self.client.shared.jitter;
-        sleep(jitter.backoff(self.failures, MIN_PAUSE, MAX_PAUSE)).await;
-        self.failures = self.failures.saturating_add(1);
+    /// Notes what an answer says of the members, and fails if its replica has lost its quorum.
+    fn check_replica(&self, at: &Endpoint, raw: &RawAnswer, begun: Instant) -> Result<(), Cause> {
+        self.client.look_for_members(raw);
+        let age = raw.freshness.quorum_age_ms.map(Duration::from_millis);
+        // A replica that has had no quorum since its start reports no age. Use the time since the last full read.
+        let age = age.or(raw.headers.contains_key(headers::INDEX).then(|| begun.elapsed()));
+        if age.is_some_and(|age| age > self.options.max_quorum_age) {
+            self.client.shared.replicas.lock().lacks_quorum(at.number);
+            return Err(Cause::NoAnswer("it has lost its quorum".to_owned()));
+        }
+        Ok(())
+    }
+
+    /// Counts a failure, and waits longer the more there were. A new topic ends the wait, because a send may need it.
+    async fn pause(&self, failures: &mut u32) {
+        let pause = self.client.shared.jitter.backoff(*failures, MIN_PAUSE, MAX_PAUSE);
+        *failures = failures.saturating_add(1);
+        let mut wanted = self.wanted.clone();
+        tokio::select! {
+            biased;
+            Ok(()) = wanted.changed() => {}
+            () = sleep(pause) => {}
+        }
     }
 
     /// Publishes an answer, unless it is older than the last one.

@@ -14,7 +14,7 @@ pub(super) struct Failures {
     /// The number of the replica that `cause` is about.
     replica: Option<usize>,
     /// Why that replica has not answered its latest attempt.
-    silent_since: Option<String>,
+    later_silence: Option<String>,
     /// A replica that has said that it was removed from the cluster.
     removed: Option<String>,
     /// The last attempt after which the request may have been executed.
@@ -30,7 +30,7 @@ impl Failures {
         Self {
             cause,
             replica: None,
-            silent_since: None,
+            later_silence: None,
             removed: None,
             unknown: None,
             silence: None,
@@ -40,7 +40,7 @@ impl Failures {
     /// Adds a failed attempt at this replica. `maybe_done` says whether it was a write that may have been executed.
     pub(super) fn add(&mut self, replica: usize, cause: Cause, maybe_done: bool) {
         if self.replica == Some(replica) {
-            self.silent_since = silence_of(&cause);
+            self.later_silence = silence_of(&cause);
         }
         self.weigh(replica, cause, maybe_done);
     }
@@ -56,7 +56,7 @@ impl Failures {
             self.removed = Some(replica.clone());
         }
         if weight(&cause) >= weight(&self.cause) {
-            (self.cause, self.replica, self.silent_since) = (cause, Some(replica), None);
+            (self.cause, self.replica, self.later_silence) = (cause, Some(replica), None);
         }
     }
 
@@ -68,7 +68,8 @@ impl Failures {
         }
     }
 
-    /// Whether a retry is useless: a replica with a quorum denies the call, or none knows both caller and call.
+    /// Whether a retry is useless: a replica with a quorum denies the call, or each replica refuses the credential or
+    /// lacks the call.
     pub(super) fn is_final(&self) -> bool {
         let Cause::Refused { problem, .. } = &self.cause else { return false };
         matches!(problem.status, 401 | 403 | 404) && problem.reason.as_deref() != Some("behind")
@@ -77,7 +78,7 @@ impl Failures {
     /// The error of a call that ends without an answer.
     pub(super) fn given_up(mut self) -> CallError {
         if let Cause::Refused { problem, .. } = &mut self.cause {
-            let remark = match (problem.status, &self.removed, &self.silence, &self.silent_since) {
+            let remark = match (problem.status, &self.removed, &self.silence, &self.later_silence) {
                 (401, Some(removed), ..) => format!(
                     "; {removed} was removed from the cluster: if the token is that replica's, use a member's"
                 ),

@@ -255,8 +255,8 @@ async fn perform(
         Outgoing::Patch(patch) => Ok(client.patch_topics(broker, patch).await?.map(Reply::Patched)),
         Outgoing::Unregister { claim, epoch } => {
             // A request without an epoch would also remove an older process that is alive. With `NO_EPOCH` it removes
-            // nobody. It blocks our own delayed registration only if nobody is registered. Otherwise that registration,
-            // if it still arrives, has to expire.
+            // nobody. If nobody is registered, the name service notes the claim, and will refuse a registration of ours
+            // that is still under way. Otherwise such a registration may succeed, and has to expire.
             let unregister = |epoch| client.unregister(broker, Some(*claim), epoch);
             let mut answer = unregister(epoch.or(Some(NO_EPOCH))).await;
             if epoch.is_none()

@@ -245,6 +245,11 @@ impl Lease {
     /// Takes the reply to the request of the last step.
     pub(crate) fn replied(&mut self, now: Duration, reply: Reply) {
         let Some((kind, sent_at)) = self.in_flight.take() else { return };
+        // `Stale` may answer the repeat of a registration that was executed.
+        self.may_be_registered |= matches!(
+            (&kind, &reply),
+            (SentRequest::Register, Reply::Refused(Refusal::Unknown | Refusal::Stale(_)))
+        );
         match reply {
             Reply::Registered(registered) => {
                 self.epoch = Some(registered.epoch);
@@ -259,10 +264,7 @@ impl Lease {
             Reply::Patched(_) => self.write.failures = 0,
             Reply::Unregistered => self.phase = UNREGISTERED,
             Reply::Refused(refusal) if self.phase == Phase::Leaving => match kind {
-                SentRequest::Register => {
-                    self.may_be_registered |= refusal == Refusal::Unknown;
-                    self.unregister_or_stop();
-                }
+                SentRequest::Register => self.unregister_or_stop(),
                 _ => self.leaving_refused(now, refusal),
             },
             Reply::Refused(refusal) => self.refused(now, kind, refusal),
@@ -297,10 +299,7 @@ impl Lease {
             }
             Refusal::NotDone(pause) => self.retry_later(now, kind, pause),
             Refusal::Unknown if matches!(kind, SentRequest::Patch(_)) => self.register_later(now),
-            Refusal::Unknown => {
-                self.may_be_registered |= matches!(kind, SentRequest::Register);
-                self.retry_later(now, kind, None);
-            }
+            Refusal::Unknown => self.retry_later(now, kind, None),
         }
     }
 

@@ -283,11 +283,13 @@ fn who_was_never_registered_takes_nobody_away_when_it_leaves() {
     }
 
     // The outcome of its registration is unknown, so it has no epoch to name.
-    let mut lease = self::lease();
-    let (at, _) = refuse(&mut lease, Duration::ZERO, Refusal::Unknown);
-    lease.leave();
-    let (_, sent) = next_sent(&mut lease, at);
-    std::assert_matches!(sent, Outgoing::Unregister { epoch: None, .. });
+    for refusal in [Refusal::Unknown, Refusal::Stale(Some(Claim { incarnation: 7, seq: 1 }))] {
+        let mut lease = self::lease();
+        let (at, _) = refuse(&mut lease, Duration::ZERO, refusal);
+        lease.leave();
+        let (_, sent) = next_sent(&mut lease, at);
+        std::assert_matches!(sent, Outgoing::Unregister { epoch: None, .. });
+    }
 }
 
 #[test]

@@ -76,6 +76,15 @@ async fn replicas_are_reached_although_connecting_takes_longer_than_an_attempt()
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_connect_timeout_above_the_time_of_an_attempt_makes_no_replica_unreachable() {
+    let fake = cluster_with_route(1);
+    fake.set_mode(0, Mode::SlowToConnect);
+    let [connect_timeout, call_timeout] = [Duration::MAX, Duration::from_secs(10)];
+    let client = fake.client(Options { connect_timeout, call_timeout, ..Options::default() });
+    client.route("t", ReadMode::Linearizable).await.expect("a late connection is used");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_proxy_removes_no_replica() {
     let (fake, client) = with_client(cluster_with_route(3));
     fake.script(0, [Scripted::status(421)]);

@@ -58,6 +58,7 @@ fn change(topic: &str, config: Option<TopicConfig>) -> TopicChange {
 async fn registers_once_and_then_only_renews() {
     let (fake, keeper) = registered(3).await;
     sleep(TTL * 30).await;
+    keeper.change_topics(TopicChange::default());
     assert_eq!(fake.count(&Method::PUT, "/v1/brokers"), 1);
     let beats = fake.count(&Method::POST, "/heartbeat");
     assert!((90..=120).contains(&beats), "a quarter to a third of the ttl: {beats}");

@@ -127,10 +127,14 @@ async fn survives_every_way_in_which_its_replica_can_fail() {
 #[tokio::test(start_paused = true)]
 async fn leaves_a_replica_that_has_lost_its_quorum() {
     let (both, one) = (&["r0:1", "r1:1"][..], &["r0:1"][..]);
-    for (given, has_restarted, seconds) in [(both, false, 5), (one, false, 5), (one, true, 10)] {
+    // Each case: the replicas given, whether the replica has restarted, and in seconds a long poll's wait and the limit.
+    let cases =
+        [(both, false, 30, 5), (one, false, 30, 5), (one, true, 30, 10), (one, false, 1, 5)];
+    for (given, has_restarted, wait, seconds) in cases {
+        let options = WatchOptions { wait: Duration::from_secs(wait), ..Default::default() };
         let fake = cluster_with_route(2);
         fake.state().members = Some((7, vec![0, 1]));
-        let watch = client_of(&fake, given).watch(["t"], WatchOptions::default()).unwrap();
+        let watch = client_of(&fake, given).watch(["t"], options).unwrap();
         until(&watch, is("t", "a")).await;
         let asked = fake.seen(&Method::GET, "/v1/routes")[0].replica;
         fake.freeze(asked, Some(watch.routes().index));
@@ -179,6 +183,21 @@ async fn works_without_a_quorum_and_under_overload() {
     fake.put_route("t", &[("b", "h:2")]);
     until(&watch, is("t", "b")).await;
     assert!(overloaded_at.elapsed() < Duration::from_secs(60));
+}
+
+#[tokio::test(start_paused = true)]
+async fn backs_off_while_only_its_long_polls_are_refused() {
+    let fake = cluster_with_route(1);
+    fake.state().refuses_long_polls = true;
+    let watch = fake.client(Options::default()).watch(["t"], WatchOptions::default()).unwrap();
+    sleep(Duration::from_secs(10)).await;
+    let requests = fake.count(&Method::GET, "/v1/routes");
+    assert!(requests <= 52, "{requests} requests in 10 s");
+    fake.put_route("t", &[("b", "h:2")]);
+    timeout(Duration::from_millis(1100), until(&watch, is("t", "b"))).await.expect("it polls");
+    watch.add("u").unwrap();
+    let added = until(&watch, |table| table.routes.contains_key("u"));
+    timeout(Duration::from_millis(5), added).await.expect("a new topic is read at once");
 }
 
 #[tokio::test(start_paused = true)]

@@ -108,6 +108,8 @@ pub struct State {
     pub replicas: Vec<Replica>,
     /// The membership's log index and the members, once the replicas tell of them.
     pub members: Option<(u64, Vec<usize>)>,
+    /// All replicas have reached their limit of waiting reads.
+    pub refuses_long_polls: bool,
     pub log: Vec<SeenRequest>,
 }
 

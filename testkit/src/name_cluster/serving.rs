@@ -140,6 +140,9 @@ impl FakeCluster {
         }
         let wait = seen.parameter("wait").and_then(|text| text.strip_suffix("ms")?.parse().ok());
         if let (Some(index), Some(wait)) = (index, wait) {
+            if self.state().refuses_long_polls {
+                return Err(refusal(429, "overloaded"));
+            }
             let news = self.until(|state| state.tables.has_changed(&topics, index, applied(state)));
             let _ = timeout(Duration::from_millis(wait), news).await;
         }
