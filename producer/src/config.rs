@@ -52,8 +52,8 @@ pub struct ProducerConfig {
     /// Attempts after the first (RocketMQ `retryTimesWhenSendFailed`). From the third retry on, each waits 10 ms.
     #[default(2)]
     pub retries: u32,
-    /// This replaces [`Self::retries`] for async sends, which are retried only when the broker was not reached or did not
-    /// answer (RocketMQ `retryTimesWhenSendAsyncFailed`).
+    /// This replaces [`Self::retries`] for async sends. They are not retried after a broker's error answer
+    /// (RocketMQ `retryTimesWhenSendAsyncFailed`).
     #[default(2)]
     pub async_retries: u32,
     /// After these response codes another broker is tried (RocketMQ `retryResponseCodes`). After other codes

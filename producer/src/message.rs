@@ -136,7 +136,7 @@ impl Message {
         }
         if let Some(level) = self.delay_level {
             if !(1..=i32::MAX.unsigned_abs()).contains(&level) {
-                return wrong("delay_level", format!("is {level}; expected at least 1"));
+                return wrong("delay_level", format!("is {level}; expected 1 to {}", i32::MAX));
             }
             append(&mut text, "delay_level", properties::DELAY, &level.to_string())?;
         }

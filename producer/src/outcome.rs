@@ -169,7 +169,7 @@ impl SendError {
         }
     }
 
-    /// What was tried, in order.
+    /// What was tried, in order. Of more than 100 attempts, these are the first 99 and the last.
     #[must_use]
     pub fn attempts(&self) -> &[Attempt] {
         match self {

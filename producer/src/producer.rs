@@ -224,7 +224,7 @@ impl Producer {
     /// brokers and closes the connections. One-way messages that a slow broker has not read by then may be lost.
     pub async fn close(&self) {
         let all = u32::try_from(self.0.config.max_in_flight).unwrap_or(u32::MAX);
-        // A send whose future nobody polls never ends. All others have ended soon after their deadline.
+        // A send whose future nobody polls never ends. Every other send ends soon after its deadline.
         let patience = self.0.config.send_timeout + Duration::from_secs(1);
         let _under_way = timeout(patience, self.0.sends.acquire_many(all)).await;
         self.0.sends.close();

@@ -11,7 +11,7 @@
 //! An order key or a selector fixes the queue of a message. An async send of such a message is retried at that queue, and
 //! a sync send has one attempt. Any other message is retried at another broker, if there is one.
 //! With `retry_not_store_ok`, a message without a fixed queue is also retried if it was stored, but its flush or
-//! replication was not confirmed. If nothing was stored and little time remains, the producer reports the failure
+//! replication was not confirmed. If each outcome so far is known and little time remains, the producer reports the result
 //! instead of retrying (`ATTEMPT_TIME_MIN`).
 //!
 //! When a stock producer retries an async send at another broker, the request header keeps the queue id and the broker
@@ -31,10 +31,12 @@ use crate::producer::ProducerState;
 use crate::queues::Destination;
 
 /// When less than this time remains (or a tenth of the timeout, if that is less), a send stops waiting for permits, and
-/// does not retry after definite failures. The deadline might end such a late attempt, and the outcome would be unknown.
+/// does not retry after known outcomes. The deadline might end such a late attempt, and the outcome would be unknown.
 const ATTEMPT_TIME_MIN: Duration = Duration::from_millis(250);
 /// The pause before each attempt after the third. Without it, a large number of retries would be a busy loop.
 const RETRY_PAUSE: Duration = Duration::from_millis(10);
+/// The most attempts that an error lists. A send may have no limit of retries and time, but its memory needs one.
+const LISTED_ATTEMPTS_MAX: usize = 100;
 
 impl ProducerState {
     /// Sends until a broker has stored the message, no attempt is left, or the deadline has passed. Returns one outcome
@@ -43,7 +45,7 @@ impl ProducerState {
         outgoing.compress(self.config.compression).await;
         let (outgoing, deadline) = (&outgoing, outgoing.deadline);
         let attempts = self.attempts(outgoing);
-        // The attempts that failed, and the brokers that have been tried, both in order.
+        // The attempts that failed, in order, and the brokers that have been tried, the latest last.
         let (mut failed, mut avoid) = (Vec::new(), Vec::new());
         let mut maybe_stored = false;
         // A broker has stored the message, but has not confirmed its flush or its copy on a slave.
@@ -74,7 +76,7 @@ impl ProducerState {
             let ended = self.attempt(outgoing, &to, number, until).await;
             let broker = to.queue.broker_name.clone();
             self.record(&broker, begun.elapsed(), &ended);
-            last = match ended {
+            match ended {
                 Ok(sent) => {
                     let is_confirmed = sent.iter().all(|sent| sent.status == SendStatus::Ok);
                     // At a fixed queue, another attempt would only store the message there once more.
@@ -83,26 +85,28 @@ impl ProducerState {
                         return Ok(sent);
                     }
                     stored = Some(sent);
-                    avoid.push(broker);
-                    continue;
                 }
-                Err(cause) => cause,
-            };
-            tracing::debug!(message_id = ?outgoing.message_ids.first(), cause = %last, broker,
-                attempt = number, "attempt to send failed");
-            maybe_stored |= may_have_stored(&last);
-            let (queue, address) = (to.queue, to.address.to_string());
-            failed.push(Attempt { queue, address, cause: last.clone() });
+                Err(cause) => {
+                    tracing::debug!(message_id = ?outgoing.message_ids.first(), %cause, broker,
+                        attempt = number, "attempt to send failed");
+                    maybe_stored |= may_have_stored(&cause);
+                    let (queue, address) = (to.queue, to.address.to_string());
+                    failed.truncate(LISTED_ATTEMPTS_MAX - 1);
+                    failed.push(Attempt { queue, address, cause: cause.clone() });
+                    last = cause;
+                    let must_not_repeat = maybe_stored && !self.config.retry_unknown;
+                    if must_not_repeat || !self.may_try_again(&last, outgoing.mode) {
+                        break;
+                    }
+                }
+            }
             if (3..attempts).contains(&number) {
                 sleep_until(deadline.min(Instant::now() + RETRY_PAUSE)).await;
             }
-            let gives_up = match maybe_stored {
-                true => !self.config.retry_unknown,
-                false => Instant::now() >= self.latest_start(deadline),
-            };
-            if gives_up || !self.may_try_again(&last, outgoing.mode) {
+            if !maybe_stored && Instant::now() >= self.latest_start(deadline) {
                 break;
             }
+            avoid.retain(|tried| *tried != broker);
             avoid.push(broker);
         }
         match stored {

@@ -128,10 +128,13 @@ async fn a_refused_send_surely_failed_and_was_tried_as_often_as_any_other() {
 
 #[tokio::test]
 async fn endless_retries_pause() {
-    let hooks = Hooks { check_forbidden: vec![Arc::new(Recorder::default())], ..Hooks::default() };
+    let recorder = Arc::new(Recorder::default());
+    let hooks = Hooks { check_forbidden: vec![Arc::clone(&recorder) as _], ..Hooks::default() };
     let stage = stage(1, ProducerConfig { hooks, retries: u32::MAX, ..config() }).await;
-    let attempts = stage.send("fail").await.unwrap_err().attempts().len();
+    let listed = stage.send("fail").await.unwrap_err().attempts().len();
+    let attempts = recorder.seen().len();
     assert!((3..=303).contains(&attempts), "{attempts} attempts in 3 s");
+    assert_eq!(listed, attempts.min(100));
 }
 
 #[tokio::test]

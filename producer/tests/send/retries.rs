@@ -59,6 +59,15 @@ async fn what_is_stored_less_safely_is_sent_again_only_if_wished() {
 }
 
 #[tokio::test]
+async fn endless_retries_of_what_is_stored_less_safely_pause() {
+    let config = ProducerConfig { retry_not_store_ok: true, retries: u32::MAX, ..config() };
+    let stage = stage_with(&[Mode::StoresAndAnswers(11)], config).await;
+    assert_ne!(stage.send("x").await.unwrap().status, SendStatus::Ok);
+    let copies = stage.brokers[0].stored().len();
+    assert!((3..=303).contains(&copies), "{copies} copies in 3 s");
+}
+
+#[tokio::test]
 async fn an_ordered_message_that_is_stored_less_safely_is_not_stored_again() {
     let again = ProducerConfig { retry_not_store_ok: true, ..config() };
     let stage = stage_with(&[Mode::StoresAndAnswers(10)], again).await;
