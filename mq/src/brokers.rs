@@ -1,5 +1,6 @@
 //! Requests in RocketMQ's protocol, and those about one queue.
 
+use std::cmp::Ordering;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -162,7 +163,7 @@ impl QueueCalls<'_> {
     }
 
     /// The offset of the first message that was stored at this time or later. 4.9 answers with the nearest message, which
-    /// may be the one before.
+    /// may be the one before, or any one of that millisecond.
     pub(crate) async fn near_time(&self, time_ms: i64) -> Result<i64, Error> {
         self.offset(request::SEARCH_OFFSET_BY_TIMESTAMP, self.ext().with("timestamp", time_ms))
             .await
@@ -183,8 +184,21 @@ impl QueueCalls<'_> {
         };
         let offset = self.near_time(time_ms).await?;
         let there = self.peek(offset).await?;
-        let is_older = there.records.first().is_some_and(|one| one.store_timestamp_ms < time_ms);
-        Ok(if is_older { there.offsets.next_begin_offset } else { offset })
+        let order_of = |of: &Pulled| Some(of.records.first()?.store_timestamp_ms.cmp(&time_ms));
+        match order_of(&there) {
+            Some(Ordering::Less) => return Ok(there.offsets.next_begin_offset),
+            Some(Ordering::Equal) => {}
+            Some(Ordering::Greater) | None => return Ok(offset),
+        }
+        // This searches backwards for the first message of that millisecond, in steps that double.
+        let (mut low, mut high, mut step) = (there.offsets.min_offset.max(0), offset, 1_i64);
+        while low < high {
+            let middle = (high - step).max(low + (high - low) / 2);
+            step = step.saturating_mul(2);
+            let is_older = order_of(&self.peek(middle).await?) == Some(Ordering::Less);
+            (low, high) = if is_older { (middle + 1, high) } else { (low, middle) };
+        }
+        Ok(high)
     }
 
     /// The group's progress. Without any, 4.9 answers 0 for a queue whose first message is still in memory.
@@ -299,7 +313,9 @@ impl QueueCalls<'_> {
     /// Sends a copy of a message to the group's dead letters. A broker puts there what is sent to the retry topic with more
     /// retries than are allowed (RocketMQ `SendMessageProcessor.handleRetryAndDLQ`).
     pub(crate) async fn send_dead_letter(&self, message: &StoredMessage) -> Result<(), Error> {
-        let mut properties = message.properties.clone();
+        // With this mark, a stock broker would hide the copy until its producer commits it once more.
+        let mut properties =
+            properties::without(&message.properties, properties::TRANSACTION_PREPARED);
         // All topics of the group share its dead letters. The broker needs some room for its own properties.
         if message.property(RETRY_TOPIC).is_none() && properties.len() + 512 < MAX_PROPERTIES_BYTES
         {

@@ -124,6 +124,8 @@ pub(super) type RequestToken = CancellationToken;
 pub(super) enum Awaited {
     Lock,
     Room,
+    /// The window no longer has only little room.
+    MoreRoom,
     /// The program works on no message of the queue.
     Idle,
 }
@@ -218,6 +220,7 @@ impl HeldQueue {
         match awaited {
             Awaited::Lock => self.is_ours(state),
             Awaited::Room => state.window.room(self.shared.settings.buffer).is_some(),
+            Awaited::MoreRoom => !state.window.has_little_room(self.shared.settings.buffer),
             Awaited::Idle => state.window.in_hand() == 0,
         }
     }

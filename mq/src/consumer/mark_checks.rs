@@ -15,7 +15,8 @@ use crate::error::Error;
 
 impl Mark {
     /// `None` means that the queue still has this message, or has deleted it for its age. Otherwise the offset at which
-    /// the messages begin that have replaced it. That offset means nothing if [`HeldQueue::peek`] was told of a reset.
+    /// the messages begin that have replaced it. If the look-up was told of a reset, the queue's request is cancelled, and
+    /// the caller must ignore that offset.
     pub(super) async fn replaced_from(
         self,
         held: &Arc<HeldQueue>,
@@ -38,7 +39,7 @@ impl Mark {
         if later > self.offset {
             return Ok(None);
         }
-        // This also happens with 4.9, which answers with the nearest message, and after a broker's clock was set back.
+        // A low answer proves nothing: 4.9 answers with the nearest message, and a broker's clock may have been set back.
         let there = held.peek(calls, self.offset).await?;
         let is_there = there.records.first().map(Self::of) == Some(self);
         Ok((!is_there && self.offset >= there.offsets.min_offset).then_some(later))
@@ -119,7 +120,8 @@ impl HeldQueue {
     ) -> Result<bool, Error> {
         match self.with(|state| (state.marks, state.has_looked_back)) {
             (Some(marks), _) if marks.connection != connection => return self.is_unchanged().await,
-            // Reading restarts at or before the mark. A later check would deliver a new topic's first messages twice.
+            // Reading restarts at or before the mark, so it is checked now. Otherwise the first messages of a new topic
+            // would be delivered, and delivered again after the next check.
             (Some(marks), _) if from <= marks.latest.offset => return self.is_unchanged().await,
             (None, false) if from > 0 => {}
             _ => return Ok(true),

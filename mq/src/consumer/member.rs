@@ -29,8 +29,8 @@ use crate::brokers::{StartFrom, about_group, command, offset_table};
 use crate::error::{Error, Failures};
 use crate::topics::readable;
 
-/// How often the shares are computed without a notice, and how old a heartbeat may be then. Brokers forget a member
-/// after 120 s.
+/// How often the shares are computed without a notice. A heartbeat that is older than this is sent again, because
+/// brokers forget a member after 120 s.
 const ROUND: Duration = Duration::from_secs(10);
 /// How soon the shares are computed again after a round has failed.
 const ROUND_AFTER_FAILURE: Duration = Duration::from_millis(500);

@@ -48,8 +48,8 @@ impl PullConsumer {
     ) -> Result<(), Error> {
         let (shared, queues) = (&self.shared, BTreeSet::from_iter(queues));
         let topics: BTreeSet<&str> = queues.iter().map(|queue| &*queue.topic).collect();
-        // Topics leave the watch only when another one enters it. So the table that is awaited below no longer has
-        // them, and a later call does not find an outdated route there.
+        // Topics leave the watch only when another one enters it, because only then does this call wait for a new
+        // table. That table no longer has them, so a later call finds no outdated route.
         if topics.iter().any(|topic| !shared.routes.routes().routes.contains_key(*topic)) {
             let needed = self.readers.keys().chain(&queues).map(|queue| queue.topic.clone());
             let former = std::mem::replace(&mut self.watched, needed.collect());

@@ -61,11 +61,14 @@ pub(super) fn hold(
             is_given_up.cancel();
             is_idle
         };
-        // These two always finish their request. A cancelled one could take effect after the final commit or unlock.
+        // `keep_lock` and `keep_progress` always finish their request.
+        // A cancelled one could take effect after the final commit or unlock.
         let keeping = join(keep_lock(&held, &is_given_up), keep_progress(&held, &is_given_up));
         let following = is_given_up.run_until_cancelled(follow_master(&held));
         let (is_idle, ..) = tokio::join!(reading, keeping, following);
         let outcome = give_up(&held, is_idle).await;
+        // This frees the buffered messages, because a stalled program never takes this queue out of the inbox.
+        held.with(|state| state.window.restart(state.window.progress()));
         held.tried.cancel();
         held.shared.held.lock().remove(&*held.queue);
         outcome
@@ -206,6 +209,7 @@ async fn pull_all(held: &Arc<HeldQueue>) {
 async fn begin(held: &Arc<HeldQueue>, request: &RequestToken) -> Result<(), Error> {
     let offset = match (held.stored().await?, held.with(|state| state.has_offset)) {
         (Some(stored), _) => stored,
+        // An offset of 0 leaves the window where it is, because it is only moved forward below.
         (None, true) => 0,
         (None, false) => {
             // If the queue was read before, its progress is gone, for example because its topic was created again.
@@ -236,6 +240,8 @@ async fn pull(
     request: &RequestToken,
 ) -> Result<(), Error> {
     let settings = &held.shared.settings;
+    // Acknowledgements get a moment to add up. This returns at once unless there is only little room.
+    let _ = timeout(PAUSE_MIN, held.until(Awaited::MoreRoom)).await;
     let (from, room) = held.with(|state| (state.window.next(), state.window.room(settings.buffer)));
     let Some(room) = room else { return wait_for_room(held).await };
     let (calls, asked_at) = (held.calls()?, Instant::now());
@@ -245,7 +251,7 @@ async fn pull(
     }
     let pulled = calls.pull(from, subscription, room, HOLD).await?;
     let (offsets, next) = (pulled.offsets, pulled.offsets.next_begin_offset);
-    // A broker tells only one pull of a reset, so that answer must not depend on a further request.
+    // Old marks are not checked if the offset has moved: that may be a reset, of which a broker tells only one pull.
     let is_in_doubt = from > offsets.max_offset
         || ((settings.is_ordered || settings.is_pull)
             && !pulled.is_moved
@@ -266,10 +272,13 @@ async fn pull(
         }
         if !pulled.is_moved {
             state.window.add(messages, next);
-        } else if state.window.moved(offsets) {
-            // The marks say nothing about the messages before the new offset.
-            (state.marks, state.has_looked_back) = (None, false);
+            return;
         }
+        if state.window.moved(offsets) {
+            // The marks say nothing about the messages before the new offset.
+            state.marks = None;
+        }
+        state.has_looked_back = false;
     });
     // A broker that is stopping answers at once with nothing. It is not asked in a tight loop.
     if next <= from {

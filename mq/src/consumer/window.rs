@@ -90,9 +90,14 @@ impl<T> Window<T> {
         let span = limit.messages.saturating_mul(2).saturating_sub(self.entries.len());
         let messages = open.min(span).min(PULL_MAX.messages);
         let bytes = limit.bytes.saturating_sub(self.unfinished.bytes).min(PULL_MAX.bytes);
-        // A slow program would otherwise cause one pull for each message.
-        let worth = limit.messages.div_ceil(2).min(PULL_MAX.messages);
-        (messages >= worth && bytes > 0).then_some(Amount { messages, bytes })
+        // A program that has taken all messages may need more before it finishes any, for example to fill a batch.
+        let least = if self.waiting.is_empty() { 1 } else { worth_a_pull(limit) };
+        (messages >= least && bytes > 0).then_some(Amount { messages, bytes })
+    }
+
+    /// Whether there is room, but so little that a pull should wait a moment for more.
+    pub(super) fn has_little_room(&self, limit: Amount) -> bool {
+        self.room(limit).is_some_and(|room| room.messages < worth_a_pull(limit))
     }
 
     /// Adds what a pull has brought: offset, size and message. `next` is where the next pull begins.
@@ -142,6 +147,11 @@ impl<T> Window<T> {
             self.waiting.push_front((ticket, message));
         }
     }
+}
+
+/// The number of messages for which a pull waits to have room. A slow program would otherwise cause one pull for each message.
+fn worth_a_pull(limit: Amount) -> usize {
+    limit.messages.div_ceil(2).min(PULL_MAX.messages)
 }
 
 #[cfg(test)]
@@ -213,6 +223,19 @@ mod tests {
             }
             assert_eq!(window.unfinished, Amount { messages: 0, bytes: 0 });
         }
+    }
+
+    #[test]
+    fn a_program_can_hold_as_many_messages_as_the_limit_says() {
+        let (mut window, limit) = (Window::default(), Amount { messages: 100, bytes: 1000 });
+        while let Some(room) = window.room(limit) {
+            let (from, to) = (window.next(), window.next() + room.messages.min(32) as i64);
+            window.add((from..to).map(|offset| (offset, 1, ())), to);
+            assert!(to <= 50 || window.room(limit).is_none(), "no small pull while messages wait");
+            while window.take(false).is_some() {}
+            assert_eq!(window.has_little_room(limit), (51..100).contains(&to));
+        }
+        assert_eq!(window.in_hand(), 100);
     }
 
     #[test]

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use signpost_mq::{Allocation, Client, Consumer};
+use signpost_remoting::message::StoredMessage;
 use signpost_remoting::send::SendHeader;
 use signpost_remoting::{Reply, request, response};
 use signpost_testkit::name_cluster::FakeCluster;
@@ -12,7 +13,9 @@ use signpost_testkit::wait::{PATIENCE, until_true};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::DropGuard;
 
-use crate::script::{answer, client_of, member_at, next, skip_seconds, success, with_one_message};
+use crate::script::{
+    answer, client_of, member_at, message, next, record, skip_seconds, success, with_one_message,
+};
 
 /// Broker `b` is dead, and a proxy in front of it closes each connection.
 #[tokio::test]
@@ -66,6 +69,10 @@ async fn a_message_that_is_not_taken_back_comes_again_or_is_copied_to_the_dead_l
     let (address, _port) = answer_with(move |_, asked| match asked.code {
         request::CONSUMER_SEND_MSG_BACK => Reply::Now(answer(response::SYSTEM_ERROR, 0)),
         request::SEND_MESSAGE_V2 if tell.send(asked.clone()).is_ok() => Reply::Now(success(0)),
+        _ if asked.ext.get("queueOffset") == Some("0") => Reply::Now(record(StoredMessage {
+            properties: "TRAN_MSG\u{1}true\u{2}".into(),
+            ..StoredMessage::default()
+        })),
         _ => with_one_message(&asked),
     })
     .await;
@@ -76,7 +83,7 @@ async fn a_message_that_is_not_taken_back_comes_again_or_is_copied_to_the_dead_l
     next(&mut consumer).await.dead_letter();
     let copy = timeout(PATIENCE, sent.recv()).await.unwrap().unwrap();
     let properties = SendHeader::decode(copy.code, &copy.ext).unwrap().properties;
-    assert!(properties.contains("RETRY_TOPIC\u{1}t\u{2}"), "{properties:?}");
+    assert_eq!(properties, "RETRY_TOPIC\u{1}t\u{2}", "the copy is not part of a transaction");
     // A broadcasting consumer retries a message itself, and gives it up without its broker.
     let builder = member_at(&address).broadcast(None).retry_pause(Duration::ZERO);
     let mut consumer = builder.start().await.unwrap();
@@ -84,4 +91,27 @@ async fn a_message_that_is_not_taken_back_comes_again_or_is_copied_to_the_dead_l
     next(&mut consumer).await.dead_letter();
     until_true("it is passed", || consumer.queues()[0].progress == Some(1)).await;
     assert!(sent.is_empty() && consumer.queues()[0].problem.is_none());
+}
+
+#[tokio::test]
+async fn a_program_can_hold_its_whole_buffer_and_its_acknowledgements_get_time_to_add_up() {
+    let (address, _port) = answer_with(|_, asked| match asked.ext.get("queueOffset") {
+        Some(offset) => {
+            let one = message(offset.parse().unwrap(), 0);
+            Reply::Now(one.clone().with_ext(one.ext.with("maxOffset", 1000)))
+        }
+        None => Reply::Now(success(0)),
+    })
+    .await;
+    let mut consumer = member_at(&address).buffer(8, 1 << 20).start().await.unwrap();
+    let mut held = Vec::new();
+    for _ in 0..8 {
+        held.push(next(&mut consumer).await);
+    }
+    let begun = Instant::now();
+    for _ in 0..5 {
+        held.remove(0).ack();
+        held.push(next(&mut consumer).await);
+    }
+    assert!(begun.elapsed() >= Duration::from_millis(200), "each small pull waits 50 ms first");
 }

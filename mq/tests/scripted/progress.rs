@@ -77,6 +77,25 @@ async fn replaced_messages_are_noticed_in_a_queue_whose_messages_have_all_expire
     assert!(stored.try_iter().flatten().any(|one| one == rewind));
 }
 
+/// The stored progress is 5, but the queue ends at 1. The message before that end must become the mark.
+#[tokio::test]
+async fn a_queue_gets_a_mark_after_the_broker_has_corrected_its_offset() {
+    let (tell, mut pulls) = tokio::sync::mpsc::unbounded_channel();
+    let (address, _port) = answer_with(move |_, asked| {
+        let offset = asked.ext.get("queueOffset").inspect(|at| drop(tell.send(at.to_string())));
+        match (asked.code, offset) {
+            (request::QUERY_CONSUMER_OFFSET, _) => Reply::Now(answer(response::SUCCESS, 5)),
+            (_, Some("4" | "5")) => Reply::Now(answer(response::PULL_OFFSET_MOVED, 1)),
+            _ => with_one_message(&asked),
+        }
+    })
+    .await;
+    let _consumer = consumer_at(&address).await;
+    for offset in ["4", "5", "0", "1"] {
+        assert_eq!(timeout(PATIENCE, pulls.recv()).await.unwrap().unwrap(), offset);
+    }
+}
+
 /// The topic is created again, and gets two messages, while the broker holds the pull at offset 1.
 #[tokio::test]
 async fn the_messages_of_a_topic_that_was_created_again_come_in_order() {

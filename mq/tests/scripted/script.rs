@@ -27,10 +27,14 @@ pub(crate) fn success(offset: i64) -> RemotingCommand {
 }
 
 pub(crate) fn message(queue_offset: i64, store_timestamp_ms: i64) -> RemotingCommand {
-    let (mut record, topic) = (BytesMut::new(), "t".into());
-    let message = StoredMessage { topic, queue_offset, store_timestamp_ms, ..Default::default() };
-    message.encode_into(&mut record).unwrap();
-    answer(response::SUCCESS, queue_offset + 1).with_body(record)
+    record(StoredMessage { queue_offset, store_timestamp_ms, ..Default::default() })
+}
+
+/// The answer to a pull that brings this message, as one of topic `t`.
+pub(crate) fn record(message: StoredMessage) -> RemotingCommand {
+    let (mut record, next) = (BytesMut::new(), message.queue_offset + 1);
+    StoredMessage { topic: "t".into(), ..message }.encode_into(&mut record).unwrap();
+    answer(response::SUCCESS, next).with_body(record)
 }
 
 /// The answer of a broker whose first queue has one message.

@@ -330,6 +330,15 @@ async fn starts(mq: &Client) {
     gets(&mut last, &["meanwhile"]).await;
     topic_with(mq, "future", &["first of a new topic"]).await;
     gets(&mut last, &["first of a new topic"]).await;
+
+    // The messages of a batch have the same time. A search of 4.9 ends at any of them.
+    let bodies = ["1", "2", "3", "4", "5", "6", "7", "8", "9"];
+    gets(&mut since, &["meanwhile"]).await;
+    between_messages().await;
+    producer.send_batch(&bodies.map(|body| Message::new("history", body))).await.expect("sent");
+    let time = next(&mut since).await.stored_at();
+    let mut exact = member("exact", StartFrom::Time(time)).start().await.expect("started");
+    gets(&mut exact, &bodies).await;
 }
 
 /// An operator moves a running group back and forth, as `mqadmin resetOffsetByTime` does. `broker` speaks plain text.
