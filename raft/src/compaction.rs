@@ -2,6 +2,7 @@
 //! keeps some of the entries that the snapshot covers. Entries may be large, so the bytes need a limit of their own.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver as _;
@@ -9,6 +10,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, timeout, timeout_at};
 
 use crate::machine::Index;
 use crate::members::MemberError;
+use crate::peer::rpc::LogCutoff;
 use crate::shared::Core;
 
 /// How often the size of the log is checked.
@@ -21,12 +23,15 @@ const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(120);
 const REQUEST_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Makes a snapshot when the log holds half of the allowed bytes, and purges all entries that it covers. The other half
-/// is for the entries that are appended meanwhile.
-pub(crate) async fn limit_log_bytes(core: Arc<Core>) {
+/// is for the entries that are appended meanwhile. If the log is full because a slow member still needs old entries, this
+/// sets `cutoff`, so that the member gets a snapshot instead.
+pub(crate) async fn limit_log_bytes(core: Arc<Core>, cutoff: LogCutoff) {
     let mut ticks = interval(CHECK_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    // The index of the last purge that was requested, and the term of the entry that was applied last before it.
+    // The index of the last requested purge, and the term in which it was requested.
     let (mut requested_index, mut requested_term) = (0, 0);
+    // The index of the latest snapshot at the tick before. Members that keep up have passed it.
+    let mut earlier_snapshot = 0;
     loop {
         ticks.tick().await;
         let purged = core.store.log.counters().purged_index;
@@ -35,6 +40,9 @@ pub(crate) async fn limit_log_bytes(core: Arc<Core>) {
         // A leader puts a purge off while it sends the entries to a follower, and another snapshot would not help then.
         // If its term ends first, openraft does not resume the purge, so a later one must be requested.
         let is_put_off = purged < requested_index && term == requested_term;
+        let is_held_up = is_put_off && core.store.log.held_bytes() >= core.config.log_bytes_max;
+        cutoff.store(if is_held_up { earlier_snapshot } else { 0 }, Ordering::Relaxed);
+        earlier_snapshot = core.raft.metrics().borrow_watched().snapshot.map_or(0, |of| of.index());
         let can_purge = !is_put_off && purged < applied.index();
         if !can_purge || core.store.log.held_bytes() < core.config.log_bytes_max / 2 {
             continue;

@@ -254,8 +254,8 @@ impl RunningReplica {
         make_snapshot(&self.core, deadline).await
     }
 
-    /// The first release changes the voters with two entries, and proposes the second only while the caller waits. Between
-    /// them, a quorum needs a majority of the old voters and one of the new. So the leader finishes what was interrupted.
+    /// Finishes a joint membership that the first release has left behind. That release changes the voters with two entries,
+    /// and proposes the second only while the caller waits. Until then a quorum needs majorities of both old and new voters.
     /// This release needs one entry, because it adds or removes one voter at a time (Raft thesis, 4.1).
     pub(crate) async fn finish_interrupted_changes(self) {
         let metrics = self.core.raft.metrics();
@@ -308,7 +308,8 @@ impl RunningReplica {
         latest.await.ok_or(MemberError::Stopped)
     }
 
-    /// A leader that has removed itself leads for a moment longer, but would never learn what has become of a request.
+    /// Fails unless this replica leads and is still a member. A leader that has removed itself leads for a moment longer,
+    /// but would never learn what has become of a request.
     fn check_leads(&self) -> Result<(), MemberError> {
         let (this, leader) = (self.core.node_id(), self.core.status.borrow().leader);
         if leader == Some(this) && self.core.latest_members().iter().any(|one| one.id == this) {

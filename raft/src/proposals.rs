@@ -42,7 +42,7 @@ pub(crate) const BATCH_MAX: usize = 256;
 /// The longest time that a batch waits for the previous one. It limits the delay from a slow network.
 const HOLD_MAX: Duration = Duration::from_millis(2);
 
-/// Replaces [`HOLD_MAX`] if the last batch was a long command, or if one is waiting.
+/// Replaces [`HOLD_MAX`] if the last batch was a long command, or if a long command is waiting.
 const LONG_HOLD_MAX: Duration = Duration::from_secs(5);
 
 type Proposed<O> = Result<Applied<O>, ProposeError>;

@@ -30,8 +30,8 @@ const SEARCH_INTERVAL: Duration = Duration::from_millis(200);
 /// How often members are looked for while a leader is known.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Looks for the members that this replica needs and that `--peers` has at another address. A follower that knows the
-/// leader needs no other member.
+/// Looks for members at the addresses in `--peers`, where these differ from the stored ones. A follower that knows the
+/// leader looks for no other member.
 pub(crate) async fn find_moved_members(core: Arc<Core>) {
     let this = core.node_id();
     loop {

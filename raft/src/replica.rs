@@ -22,7 +22,7 @@ use crate::peer::dial::Dialer;
 use crate::peer::hello::ReplicaInfo;
 use crate::peer::identity::LocalIdentity;
 use crate::peer::refusals::RefusalLog;
-use crate::peer::rpc::PeerClients;
+use crate::peer::rpc::{LogCutoff, PeerClients};
 use crate::peer::server;
 use crate::peer::version::ProcessId;
 pub use crate::proposals::{Applied, ProposeError};
@@ -141,8 +141,9 @@ fn start(
         let (next_batch, waiting_commands) = mpsc::channel(proposals::BATCH_MAX);
         let batch = next_batch.clone();
         let is_batch_waiting = Arc::new(move || batch.capacity() < batch.max_capacity());
+        let (silence_max, cutoff) = (config.election_timeout_max, LogCutoff::default());
         let clients =
-            PeerClients::new(dialer.clone(), config.election_timeout_max, is_batch_waiting);
+            PeerClients::new(dialer.clone(), silence_max, is_batch_waiting, cutoff.clone());
         let openraft_config = config.openraft().validate();
         let openraft_config =
             openraft_config.map_err(|error| OpenError::Config(format!("raft: {error}")))?;
@@ -202,7 +203,7 @@ fn start(
         core.spawn(relocation::stop_if_copy(core.clone()));
         core.spawn(leadership::send_heartbeats(core.clone()));
         core.spawn(ping::ping_members(core.clone()));
-        core.spawn(compaction::limit_log_bytes(core.clone()));
+        core.spawn(compaction::limit_log_bytes(core.clone(), cutoff));
         core.spawn(RunningReplica { core: core.clone() }.finish_interrupted_changes());
         Ok(RunningReplica { core })
     })

@@ -10,6 +10,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::Stream;
@@ -56,6 +57,9 @@ type RpcResult<T> = Result<T, RpcError>;
 /// The log connections of dropped clients, each with the time since which it is unused.
 type UnusedConnections = Mutex<BTreeMap<NodeId, (Peer, Connection, Instant)>>;
 
+/// While the log is full, the index that a member must have reached to go on reading the log. Otherwise it is 0.
+pub(crate) type LogCutoff = Arc<AtomicU64>;
+
 /// Makes openraft's clients.
 pub(crate) struct PeerClients {
     dialer: Dialer,
@@ -63,6 +67,7 @@ pub(crate) struct PeerClients {
     /// too short for a disk that is healthy but busy.
     silence_max: Duration,
     is_batch_waiting: IsBatchWaiting,
+    cutoff: LogCutoff,
     unused: Arc<UnusedConnections>,
     /// All clients share it, because openraft makes a new one for each vote.
     refusals: Arc<RefusalLog>,
@@ -73,9 +78,10 @@ impl PeerClients {
         dialer: Dialer,
         silence_max: Duration,
         is_batch_waiting: IsBatchWaiting,
+        cutoff: LogCutoff,
     ) -> PeerClients {
         let (unused, refusals) = Default::default();
-        PeerClients { dialer, silence_max, is_batch_waiting, unused, refusals }
+        PeerClients { dialer, silence_max, is_batch_waiting, cutoff, unused, refusals }
     }
 
     fn client(&self, id: NodeId, peer: &Peer, purpose: Purpose) -> PeerClient {
@@ -87,6 +93,8 @@ impl PeerClients {
             acknowledged: None,
             has_lost_entries: false,
             is_batch_waiting: Arc::clone(&self.is_batch_waiting),
+            cutoff: Arc::clone(&self.cutoff),
+            obeyed_cutoff: 0,
             unused: Arc::clone(&self.unused),
         }
     }
@@ -126,6 +134,9 @@ pub(crate) struct PeerClient {
     /// Whether a warning was logged that the peer lacks entries that it had acknowledged.
     has_lost_entries: bool,
     is_batch_waiting: IsBatchWaiting,
+    cutoff: LogCutoff,
+    /// The last cutoff for which an append has failed.
+    obeyed_cutoff: Index,
     unused: Arc<UnusedConnections>,
 }
 
@@ -202,6 +213,20 @@ impl PeerClient {
         network_error(&io::Error::new(io::ErrorKind::InvalidData, "a peer answered something else"))
     }
 
+    /// Fails one append if the peer is behind the cutoff. Openraft purges nothing while it streams old entries to a peer, and
+    /// only an error ends that stream. It then purges, and sends a snapshot if the peer needs one.
+    fn obey_cutoff(&mut self, previous: Option<Index>) -> RpcResult<()> {
+        let (cutoff, peer) = (self.cutoff.load(Ordering::Relaxed), self.target.id);
+        let is_behind = self.target.purpose == Purpose::Log && previous.unwrap_or(0) < cutoff;
+        if !is_behind || self.obeyed_cutoff == cutoff {
+            return Ok(());
+        }
+        self.obeyed_cutoff = cutoff;
+        let why = "a replica is too slow for the writes, and the log is full: the entries that it lacks are purged";
+        tracing::warn!(peer, "{why}");
+        Err(network_error(&io::Error::other(why)))
+    }
+
     /// Notes what the peer has acknowledged, and warns when it lacks some of that. The lost entries are sent again
     /// (`allow_log_reversion`). But the peer may have lost its vote too, and entries that no other disk holds.
     fn note_acknowledged(
@@ -260,6 +285,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
             _ => option.hard_ttl().max(self.target.silence_max) + large::time_for_append(bytes),
         };
         let (previous, last) = (rpc.prev_log_id, rpc.last_log_id());
+        self.obey_cutoff(previous.map(|id| id.index))?;
         let request = PeerRequest::Append(rpc);
         let resend_until = Instant::now() + self.target.silence_max * RESEND_TIMEOUTS;
         let may_resend = self.target.purpose == Purpose::Log;

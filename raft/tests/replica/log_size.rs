@@ -1,5 +1,7 @@
 //! The limit on the bytes of the log counts all entries that the log holds, whatever has happened since they were appended.
 
+use std::time::Duration;
+
 use signpost_raft::disk::Table;
 
 use crate::cluster::{Cluster, Node, propose, soon, take_leader, until};
@@ -66,4 +68,22 @@ async fn a_leader_that_steps_down_while_a_purge_waits_for_a_follower_still_purge
     former.replica.transfer(nodes[0].id(), soon()).await.expect("the first follower takes over");
     let index = propose(&nodes, &large).await;
     until_purged(&former, index).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_that_answers_in_time_but_cannot_keep_up_gets_a_snapshot() {
+    let mut cluster = Cluster::patient([1, 2, 3]);
+    cluster.common.log_bytes_max = LOG_BYTES_MAX as u64;
+    let (cluster, mut nodes) = cluster.with_networks().await;
+    let lead = take_leader(&mut nodes).await;
+    let (slow, sync, mut index) = (&nodes[0], Duration::from_secs(2), 0);
+    // It takes 1 MiB with each sync, so it would need half a minute for these entries.
+    cluster.disks[&slow.id()].set_sync_latency(Some(sync..=sync));
+    for _ in 0..64 {
+        index = propose([&lead], &"x".repeat(LOG_BYTES_MAX / 4)).await;
+    }
+    let has = |node: &Node| node.replica.log_counters().last_index;
+    until("its entries are purged", || lead.replica.log_counters().purged_index > has(slow)).await;
+    cluster.disks[&slow.id()].set_sync_latency(None);
+    until("it has caught up", || slow.words().applied >= index).await;
 }

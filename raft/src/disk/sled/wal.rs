@@ -11,8 +11,8 @@
 //! ```
 //!
 //! Integers are little-endian. Records are numbered without a gap, through all generations. A record without changes
-//! ends its generation. By then the previous generation is in sled, so the other file is no longer needed. An incomplete
-//! record in the last generation is the end of the log; in an earlier generation it means that the file is damaged. The
+//! ends its generation. It is written only after the previous generation is in sled, whose file is then no longer needed.
+//! An incomplete record in the last generation is the end of the log; in an earlier generation it means that the file is damaged. The
 //! last record is followed by zeros, or by leftovers of an older generation.
 
 use std::fs::{File, OpenOptions};

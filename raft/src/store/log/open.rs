@@ -51,7 +51,8 @@ impl RaftLog {
         snapshot: Option<LogId>,
     ) -> io::Result<()> {
         let LogContents { purged, committed, last, .. } = *self.contents.lock();
-        // `Mark::check` compares terms first, so it accepts the mark of a longer log of an earlier term.
+        // `Mark::check` compares terms first, so it accepts the mark of a longer log of an earlier term. So the committed
+        // index is compared with the end of the log here.
         if committed > snapshot && committed.index() > last.index() {
             let (committed, last) = (display(committed), display(last));
             let what =
