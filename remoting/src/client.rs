@@ -254,7 +254,7 @@ impl Client {
             let ClientOptions { handler, connection: limits, .. } = options;
             let stop = Stop { drain: CancellationToken::new(), close: closed };
             let opening = Opening::new(id, peer);
-            let run = connection::run(io, opening, handler, limits, stop, |connection| {
+            let run = connection::run(io, opening, handler, limits, None, stop, |connection| {
                 let _ = opened.send(Ok(connection.clone()));
             });
             let reason = run.await;

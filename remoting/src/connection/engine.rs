@@ -22,6 +22,7 @@ use tokio::time::{Instant, timeout};
 use tokio_util::codec::Decoder;
 use tokio_util::io::poll_read_buf;
 
+use super::frame_memory::{FREE_BYTES, FrameMemory, FrameShare};
 use super::outbox::Outbox;
 use super::pending_calls::{PendingCall, PendingCalls};
 use super::time_limits::TimeLimits;
@@ -51,6 +52,7 @@ pub(crate) async fn run<Io: AsyncRead + AsyncWrite + Unpin>(
     opening: Opening,
     handler: Arc<dyn Handler>,
     limits: ConnectionLimits,
+    memory: Option<Arc<FrameMemory>>,
     stop: Stop,
     opened: impl FnOnce(&Connection),
 ) -> CloseReason {
@@ -71,6 +73,8 @@ pub(crate) async fn run<Io: AsyncRead + AsyncWrite + Unpin>(
         read_below: limits.max_unsent_bytes,
         codec: FrameCodec::new(limits.frame),
         inbox: opening.inbox,
+        memory,
+        share: None,
         read_bytes: READ_MIN_BYTES,
         answers: FuturesUnordered::new(),
         outgoing,
@@ -131,6 +135,9 @@ struct Engine<Io> {
     io: Io,
     codec: FrameCodec,
     inbox: BytesMut,
+    /// A server's limit on incomplete frames, and the share that a large frame in the inbox takes. A client has none.
+    memory: Option<Arc<FrameMemory>>,
+    share: Option<FrameShare>,
     /// How many bytes the next read asks for.
     read_bytes: usize,
     outbox: Outbox,
@@ -273,6 +280,18 @@ impl<Io: AsyncRead + AsyncWrite + Unpin> Engine<Io> {
         }
         RECEIVED.set(Some(received));
         self.time_limits.frame_is_incomplete(is_incomplete, is_active);
+        if is_active {
+            self.share = None;
+        }
+        if self.inbox.len() > FREE_BYTES
+            && let Some(memory) = &self.memory
+        {
+            let share = self.share.get_or_insert_with(|| memory.share(&self.connection));
+            share.grow_to(self.inbox.len());
+            if self.connection.is_closed() {
+                self.end(CloseReason::Requested);
+            }
+        }
         is_active
     }
 

@@ -8,10 +8,12 @@
 //! | `engine` | the task that owns the stream |
 //! | `outbox`, `pending_calls` | the frames that wait to be written, and our requests that wait for responses |
 //! | `time_limits`, `wake_flag` | when a connection is closed, and how its timer is polled rarely |
+//! | `frame_memory` | the limit on the incomplete frames of all connections of a server |
 //! | `ended` | how a connection ends |
 
 mod ended;
 mod engine;
+mod frame_memory;
 mod opening;
 mod outbox;
 mod pending_calls;
@@ -35,6 +37,7 @@ use crate::{FrameLimits, Prepared, RemotingCommand};
 
 pub use ended::{CloseReason, Ended};
 pub(crate) use engine::run;
+pub(crate) use frame_memory::FrameMemory;
 pub(crate) use opening::Opening;
 pub use pending_calls::{Cause, InvokeError};
 

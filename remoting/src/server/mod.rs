@@ -17,7 +17,9 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use self::slots::ConnectionSlots;
-use crate::connection::{self, Connection, ConnectionLimits, Handler, Opening, Reply, Stop};
+use crate::connection::{
+    self, Connection, ConnectionLimits, FrameMemory, Handler, Opening, Reply, Stop,
+};
 use crate::{RemotingCommand, response};
 
 /// The longest pause after an error of `accept`, which mostly means that there are too many open files.
@@ -112,6 +114,7 @@ pub async fn serve<L: Listener>(
 ) {
     let security = listener.security();
     let slots = ConnectionSlots::new(limits);
+    let memory = FrameMemory::for_frames_of(limits.connection.frame.max_frame_bytes);
     let tasks = TaskTracker::new();
     let close = CancellationToken::new();
     for id in 1_u64.. {
@@ -121,7 +124,7 @@ pub async fn serve<L: Listener>(
             (slots.take(id, &shutdown).await, io, peer)
         };
         let Some((slot, io, peer)) = shutdown.run_until_cancelled(accepted).await else { break };
-        let (handler, security) = (handler.clone(), security.clone());
+        let (handler, security, memory) = (handler.clone(), security.clone(), Some(memory.clone()));
         let stop = Stop { drain: slot.end.clone(), close: close.clone() };
         tasks.spawn(async move {
             handler.accepted();
@@ -137,7 +140,8 @@ pub async fn serve<L: Listener>(
             } else {
                 handler.clone()
             };
-            let run = connection::run(io, opening, handling, limits.connection, stop, opened);
+            let run =
+                connection::run(io, opening, handling, limits.connection, memory, stop, opened);
             let reason = run.await;
             tracing::debug!(%peer, id, %reason, "connection closed");
         });
