@@ -46,10 +46,10 @@ pub(super) fn handler_of(code: i32) -> Option<RequestHandler> {
     Some(match code {
         code::GET_ROUTEINFO_BY_TOPIC => Reader(routes::route),
         code::GET_BROKER_CLUSTER_INFO => Reader(cluster_info::answer),
-        code::GET_BROKER_MEMBER_GROUP => Tables(AllTopics, lists::member_group),
+        code::GET_BROKER_MEMBER_GROUP => Tables(NoTopic, lists::member_group),
         code::GET_ALL_TOPIC_LIST_FROM_NAMESERVER => Tables(AllTopics, lists::all_topics),
         code::GET_TOPICS_BY_CLUSTER => Tables(AllTopics, lists::topics_of_cluster),
-        code::GET_SYSTEM_TOPIC_LIST_FROM_NS => Tables(AllTopics, lists::system_topics),
+        code::GET_SYSTEM_TOPIC_LIST_FROM_NS => Tables(NoTopic, lists::system_topics),
         code::GET_UNIT_TOPIC_LIST => Tables(AllTopics, lists::unit_topics),
         code::GET_HAS_UNIT_SUB_TOPIC_LIST => Tables(AllTopics, lists::unit_topics),
         code::GET_HAS_UNIT_SUB_UNUNIT_TOPIC_LIST => Tables(AllTopics, lists::unit_topics),

@@ -11,6 +11,7 @@ use signpost_remoting::perm::{READ, WRITE};
 
 use super::shown;
 use crate::routes::command::{AccessMode, QueueConfig};
+use crate::routes::content::topic_hash;
 use crate::routes::{Action, Drain, Event, RouteTables, span};
 use crate::topics::pending;
 
@@ -170,7 +171,11 @@ fn of_queues(
         let what = "which take no messages, and which only stock consumers read from";
         add("no-master", format!("{broker} has only slaves, {what}"), left);
     } else if perm & WRITE == 0 {
-        match last_change(tables, topic, broker) {
+        // A wipe of many topics does not name them all. It is not the cause if the broker has registered this permission.
+        let mapping = tables.queue(topic, broker).and_then(|row| row.mapping.as_deref());
+        let registered = tables.live_master(broker).and_then(|master| master.content.get(topic));
+        let is_own = registered == Some(topic_hash(queues, mapping));
+        match last_change(tables, topic, broker).filter(|event| event.names(topic) || !is_own) {
             Some(wiped) if wiped.summary.action == Action::PermissionWiped => {
                 let detail = format!(
                     "the write permission of {broker} was wiped; `mqadmin addWritePerm`, or a restart of \

@@ -192,6 +192,18 @@ fn nothing_is_claimed_of_what_is_forgotten() {
 }
 
 #[test]
+fn a_wipe_of_many_topics_is_not_blamed_for_one_that_was_read_only() {
+    let topics = (0..1_500).map(|number| (format!("t{number:04}"), queues()));
+    let topics = topics.chain([("u".to_owned(), QueueConfig { perm: 4, ..queues() })]).collect();
+    let mut scene = HistoryScene::new();
+    scene.ask(RouteCommand::Register(Register { topics, ..registration("b", 1, &[]) }));
+    let (cluster, broker_name, writable) = (None, "b".into(), false);
+    scene.ask(RouteCommand::SetWritePermission { cluster, broker_name, writable });
+    assert_eq!(scene.causes("t1499"), ["permission-wiped b 4"]);
+    assert_eq!(scene.causes("u"), ["read-only b -"]);
+}
+
+#[test]
 fn snapshots_hold_no_history_while_earlier_releases_may_read_them() {
     let mut scene = HistoryScene(View::default());
     scene.log(RouteCommand::Register(registration("a", 1, &["T"])));

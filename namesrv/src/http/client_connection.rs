@@ -25,7 +25,7 @@ static NEXT_HEARTBEAT_ID: AtomicU64 = AtomicU64::new(1 << 63);
 
 impl ClientConnection {
     /// Returns this connection's number at the controller. The controller will be told when the connection ends.
-    pub(super) fn brings_heartbeats(&self) -> u64 {
+    pub(super) fn register_at_controller(&self) -> u64 {
         *self.heartbeat_id.get_or_init(|| NEXT_HEARTBEAT_ID.fetch_add(1, Ordering::Relaxed))
     }
 

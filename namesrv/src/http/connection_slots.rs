@@ -86,7 +86,7 @@ impl ConnectionSlot {
         self.is_extra.load(Ordering::Relaxed)
     }
 
-    /// Called when a connection takes the slot. A regular slot may have become free while this one waited for a
+    /// Called when a connection takes the slot. A regular slot may have become free while the listener waited for a
     /// connection. Otherwise the log says that the limit is reached.
     pub(super) fn taken(&self) {
         if !self.is_extra() {

@@ -167,6 +167,6 @@ fn hear(request: &MemberRequest, key: &BrokerKey, log: types::MemberLog) -> Dura
     let mut beat = service.beat_of(key, log.address, request.connection.host());
     beat.timeout = timeout;
     beat.progress = Some(Progress { epoch: log.log_epoch, max_offset: log.max_offset });
-    service.controller.hear(request.connection.brings_heartbeats(), &key.name, beat);
+    service.controller.hear(request.connection.register_at_controller(), &key.name, beat);
     timeout
 }

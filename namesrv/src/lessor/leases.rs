@@ -33,8 +33,8 @@ enum LeaseState {
     Live,
     /// Its expiry is being proposed, and the outcome is not known yet.
     Expiring,
-    /// This replica has lost its leadership or its quorum, so the outcome of the proposed expiry is unknown. After the
-    /// next round it is known: either the tables show the expiry, or it will never be applied.
+    /// This replica has lost its leadership or its quorum, so the outcome of the proposed expiry is unknown. After a
+    /// round that began later than `since`, either the tables show the expiry, or it will never be applied.
     ExpiryUnknown { since: Instant },
 }
 

@@ -79,8 +79,8 @@ struct ConnectionHistory {
     open: BTreeSet<ConnectionId>,
     /// The latest epoch that any connection has renewed.
     latest: Option<Index>,
-    /// The latest epoch that began, at any replica, with an address registered on an open connection. The connection
-    /// counts for this epoch too.
+    /// An open connection also counts for later epochs of the address that it has registered, even if they began at another
+    /// replica. This is the latest such epoch.
     joined: Option<Index>,
     /// The ended connections that had renewed the latest epoch.
     ended: Option<EndedConnections>,
@@ -295,7 +295,7 @@ impl ConnectionTable {
             let Some(history) = self.brokers.get_mut(&key) else { continue };
             history.open.remove(&id);
             if let Some(renewed) = broker.renewed() {
-                // If the broker has not closed it, the end counts for the epoch that the connection had joined, too.
+                // A close by the broker may come from a former process. Any other end also concerns the joined epoch.
                 let joined = history.joined.filter(|_| !by_broker);
                 let epoch = joined.map_or(renewed, |joined| joined.max(renewed));
                 history.end(EndedConnections { last: id, epoch, by_broker, heard: broker.heard });

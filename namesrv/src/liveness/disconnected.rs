@@ -26,8 +26,8 @@ struct DisconnectedBroker {
     told_directly: Instant,
     /// Its lease does not end before this.
     due: Instant,
-    /// One grace after the first report. `due` is never earlier, because a replica that was restarted or removed
-    /// cannot say when its connections ended.
+    /// One grace after the first report. A replica that was restarted or removed cannot say when its connections
+    /// ended, so `due` is never moved before this time.
     first_due: Instant,
     /// The value of `due` before a further report postponed it. The members are still asked at this earlier time,
     /// because that report may have been delayed.

@@ -1,7 +1,7 @@
 //! The leader asks every member about brokers that have lost a connection, dials them, and ends the leases of those
 //! that are gone.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -123,6 +123,7 @@ impl NameService {
         let is_gone = |key: &BrokerKey| judged.get(key) == Some(&Judgement::Gone);
         let gone = brokers.iter().map(|(key, epoch)| (key, *epoch, is_gone(key)));
         let ended = self.lessor.expire_ended_processes(round, gone, due.clone());
+        let ended = BTreeSet::from_iter(ended);
         let mut disconnected = self.liveness.disconnected.lock();
         for broker @ (key, epoch) in &due {
             match ended.contains(broker) {

@@ -27,7 +27,7 @@ impl NameService {
     /// Tells the leader of brokers whose connections have ended. A new leader, or the same one in a new term, is told
     /// of all such brokers. Runs until this future is dropped.
     pub(crate) async fn report_disconnected(self: Arc<Self>) {
-        // The epochs that were renewed here so far are at most this round's index.
+        // Only a leader of the first release needs this: no epoch that was renewed here so far is above the round's index.
         loop {
             match self.rounds.confirm(Instant::now() + LEADER_TIMEOUT).await {
                 Ok(round) => break self.liveness.connections.lock().set_since(round.index),

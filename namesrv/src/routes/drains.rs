@@ -33,12 +33,18 @@ impl RouteTables {
 
     /// Whether producers send to these queues of a broker name.
     pub(crate) fn takes_messages(&self, broker: &str, queues: &QueueConfig) -> bool {
-        self.shown_perm(broker, queues) & WRITE != 0
+        !self.drains.contains_key(broker) && self.takes_messages_unless_drained(broker, queues)
+    }
+
+    fn takes_messages_unless_drained(&self, broker: &str, queues: &QueueConfig) -> bool {
+        queues.perm & WRITE != 0
+            && !self.is_master_in_doubt(broker)
             && queues.write_queues > 0
             && self.has_master(broker)
     }
 
-    /// The topics for which this broker is the only one that accepts messages, apart from those that are `missing`.
+    /// The topics for which this broker is the only one that accepts messages, apart from those that are `missing`. Its
+    /// own drain does not count.
     pub(crate) fn written_only_to<'t>(
         &'t self,
         broker: &'t str,
@@ -46,7 +52,10 @@ impl RouteTables {
     ) -> impl Iterator<Item = &'t Name> {
         self.topics_of(broker).filter(move |topic| {
             let queues = self.topic(topic).into_iter().flat_map(|row| &row.queues);
-            let takers = queues.filter(|(name, row)| self.takes_messages(name, &row.queues));
+            let takers = queues.filter(|(name, row)| match **name == *broker {
+                true => self.takes_messages_unless_drained(name, &row.queues),
+                false => self.takes_messages(name, &row.queues),
+            });
             takers
                 .map(|(name, _)| &**name)
                 .filter(|name| *name == broker || !missing.contains(*name))

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use signpost_api::{MemberProblem, Refusals};
+use signpost_raft::machine::Term;
 use signpost_remoting::signature::SHIPPED_SECRET;
 use tokio::time::Instant;
 
@@ -34,12 +35,24 @@ impl NameService {
         change: AccessChange,
         deadline: Instant,
     ) -> Result<Written, ServiceError> {
+        let term = self.rounds.caught_up_term(deadline).await?;
+        self.write_access_change(caller, change, term, deadline).await
+    }
+
+    /// Checks and writes a change. The tables must hold all writes of the terms before `term`.
+    async fn write_access_change(
+        &self,
+        caller: &Caller,
+        change: AccessChange,
+        term: Term,
+        deadline: Instant,
+    ) -> Result<Written, ServiceError> {
         self.require_finished_upgrade()?;
         self.check_change(&change)?;
         // The debug form of a change shows no secret.
         let shown = format!("{change:?}");
         let command = RouteCommand::ChangeAccess(change);
-        let written = self.proposals.write(caller, command, None, deadline).await?;
+        let written = self.proposals.write(caller, command, Some(term), deadline).await?;
         if written.changed > 0 {
             let (by, index) = (&caller.identity, written.index);
             tracing::info!(%by, index, change = shown, "access control was changed");
@@ -55,6 +68,7 @@ impl NameService {
         ModeChange { mode, anonymous_reads, force }: ModeChange,
         deadline: Instant,
     ) -> Result<Written, ServiceError> {
+        let term = self.rounds.caught_up_term(deadline).await?;
         self.require_finished_upgrade()?;
         let begins =
             mode == Some(AccessMode::Enforced) && self.access.mode() != AccessMode::Enforced;
@@ -76,7 +90,7 @@ impl NameService {
             return Err(Unavailable::Refused(why.into()).into());
         }
         let change = AccessChange::SetMode { mode, anonymous_reads };
-        self.lead_access_change(caller, change, deadline).await
+        self.write_access_change(caller, change, term, deadline).await
     }
 
     /// Checks what the table itself does not: names, secrets and limits.

@@ -29,8 +29,8 @@ impl Doubt {
         format!("{call} ({doubt} of AccessKey {access_key})").into()
     }
 
-    /// How the list of refused calls shows a call with this [`name`](Self::name). Calls with an unknown AccessKey get a row
-    /// beside the unsigned ones. The key is left out, because anybody could fill the list with keys.
+    /// How the list of refused calls shows a call with this [`name`](Self::name). Calls with an unknown AccessKey are listed
+    /// separately from unsigned ones. The key is left out, because anybody could fill the list with keys.
     pub(super) fn listed_name(&self, name: &str) -> String {
         match self {
             Self::UnknownKey => format!("{name} (unknown AccessKey)"),

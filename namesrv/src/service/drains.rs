@@ -1,8 +1,8 @@
 //! Begins and ends drains, and counts their time.
 //!
 //! Every replica counts, by its monotonic clock, so that a new leader goes on where the former one was. The leader
-//! writes what is left into the log once a minute, so that a restart of all replicas prolongs a drain by a minute and
-//! the outage at most.
+//! writes what is left into the log once a minute, so that a leader that has restarted prolongs a drain by a minute and
+//! the time without a quorum at most.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -26,13 +26,13 @@ use crate::topics::is_of_brokers;
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 /// The time between two log entries that say how much of a drain is left.
 const COUNT_INTERVAL: Duration = Duration::from_secs(60);
-/// For how long after its caller's deadline a proposed change may keep other changes of drains waiting.
+/// A proposed change keeps other changes of drains waiting for at most this time after its deadline.
 const OUTCOME_WITHIN: Duration = Duration::from_secs(60);
 
 /// What a replica knows of drains beside the tables.
 #[derive(Debug, Default)]
 pub(crate) struct DrainClocks {
-    /// The instant at which each drain had the `left_ms` of its row, by the log index at which it was counted.
+    /// The instant at which each drain had the `left_ms` of its row. The key is the log index of the entry that set `left_ms`.
     counted: Mutex<BTreeMap<Index, Instant>>,
     /// Drains begin one at a time. Otherwise two brokers could each leave a topic to the other.
     beginning: Arc<tokio::sync::Mutex<()>>,
@@ -64,9 +64,11 @@ impl NameService {
         let term = self.rounds.confirm_as_leader(deadline).await?.term;
         self.require_finished_upgrade()?;
         let view = self.published.load();
-        if begin.is_some() && !force {
+        if let Some((for_ms, _)) = begin
+            && !force
+        {
             let missing = self.lessor.kept_by_brake();
-            run_blocking(|| self.refuse_unsafe_drain(&view.tables, &broker, &missing))?;
+            run_blocking(|| self.refuse_unsafe_drain(&view.tables, &broker, for_ms, &missing))?;
         }
         let change = match begin {
             Some((for_ms, reason)) => DrainChange::Begin { for_ms, reason },
@@ -120,13 +122,19 @@ impl NameService {
     }
 
     /// Refuses a drain after which producers could not send to a topic at all, or would still send to this broker. The
-    /// error names both, because forcing the drain overrides both. The `missing` brokers do not count as writable.
+    /// error names both, because forcing the drain overrides both. The `missing` brokers do not count as writable. A drain
+    /// may always be shortened.
     pub(crate) fn refuse_unsafe_drain(
         &self,
         tables: &RouteTables,
         broker: &str,
+        for_ms: u64,
         missing: &BTreeSet<BrokerName>,
     ) -> Result<(), ServiceError> {
+        let left = tables.drain(broker).map(|drain| self.drains.left(drain));
+        if left >= Some(Duration::from_millis(for_ms)) {
+            return Ok(());
+        }
         let with_order_conf = self.config.order_message_enable;
         let mut reasons = Vec::new();
         let last =

@@ -1,4 +1,4 @@
-//! A replica that was started with another address than the membership has tells the leader its new address. While
+//! If a replica starts at an address that differs from the membership's, it tells the leader its new address. While
 //! there is no leader, each replica that hears of the address dials it: the election may need the one that has moved.
 
 use std::sync::Arc;
@@ -21,7 +21,7 @@ const MOVE_TIMEOUT: Duration = Duration::from_secs(5);
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 
-/// Once the pause is longer than this, an election or a restart of the others is over, so failures are logged as warnings.
+/// Failures are logged as warnings once the pause exceeds this, because an election would have ended by then.
 const PAUSE_USUAL: Duration = Duration::from_secs(1);
 
 impl NameService {

@@ -56,7 +56,7 @@ impl NameService {
         Ok(UpgradeFinished { index: written.index, cluster_version: SUPPORTED_VERSION })
     }
 
-    /// Refuses a learner that could not read the next write: as a voter it might cost the quorum.
+    /// Promotes a learner, unless it could not read the next write: such a voter might cost the quorum.
     pub(super) async fn lead_promotion(
         &self,
         id: NodeId,

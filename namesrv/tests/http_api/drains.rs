@@ -77,6 +77,8 @@ async fn the_last_writable_queues_of_a_topic_are_drained_only_by_force() {
     assert_eq!(drain(&api, "broker-a", 90_000).await.status, 200, "it may be prolonged");
     api.put("/v1/drains/broker-b", r#"{"forMs":60000,"reason":"all","force":true}"#).await;
     assert_eq!(perms(&api).await, [4, 4]);
+    drain(&api, "broker-a", 600_000).await.assert_refused(503, "refused");
+    assert_eq!(drain(&api, "broker-a", 30_000).await.status, 200, "it may be shortened");
     for changed in [true, false] {
         assert_eq!(api.delete("/v1/drains/broker-b").await.json()["changed"], changed);
     }

@@ -81,8 +81,8 @@ impl Drop for QueueTicket {
 }
 
 impl<C: Clone> ConnectionRequests<C> {
-    /// Queues a request of this broker on this connection. `former` returns the epoch that earlier connections have
-    /// renewed last; `NameService::lead_registration` says what it is for.
+    /// Queues a request of this broker on this connection. `record_arrival` returns the epoch that earlier connections
+    /// have renewed last; `NameService::lead_registration` says what it is for.
     ///
     /// # Errors
     /// There are too many brokers on this connection.
@@ -91,15 +91,14 @@ impl<C: Clone> ConnectionRequests<C> {
         id: u64,
         connection: &C,
         key: &BrokerKey,
-        former: impl FnOnce() -> Option<Index>,
+        record_arrival: impl FnOnce() -> Option<Index>,
     ) -> Result<QueueTicket, ServiceError> {
         let opened = || OpenConnection { connection: connection.clone(), brokers: BTreeMap::new() };
         let brokers = &mut self.connections.entry(id).or_insert_with(opened).brokers;
         if !brokers.contains_key(key) && brokers.len() >= BROKERS_PER_CONNECTION_MAX {
             return Err(ServiceError::overloaded("brokers on one connection"));
         }
-        // `former` is called for every request, not only the first, because it also records the request in `liveness`.
-        let new = BrokerRequests { former: former(), ..BrokerRequests::default() };
+        let new = BrokerRequests { former: record_arrival(), ..BrokerRequests::default() };
         Ok(brokers.entry(key.clone()).or_insert(new).next_ticket())
     }
 
@@ -163,12 +162,38 @@ impl Registrations {
         key: &BrokerKey,
         address: &str,
     ) -> Result<QueueTicket, ServiceError> {
+        self.arrive_in(&mut self.requests.lock(), connection, key, address)
+    }
+
+    /// Records a request once more, if an unregistration before it has removed its record. Otherwise nobody would be told
+    /// of the end of its connection.
+    pub(super) fn arrive_again(
+        &self,
+        id: u64,
+        key: &BrokerKey,
+        address: &str,
+    ) -> Option<QueueTicket> {
+        let mut requests = self.requests.lock();
+        if requests.broker(id, key).is_some() {
+            return None;
+        }
+        let connection = requests.connection(id)?;
+        self.arrive_in(&mut requests, &connection, key, address).ok()
+    }
+
+    fn arrive_in(
+        &self,
+        requests: &mut ConnectionRequests<Connection>,
+        connection: &Connection,
+        key: &BrokerKey,
+        address: &str,
+    ) -> Result<QueueTicket, ServiceError> {
         let (id, host) = (connection.id(), host_of(connection));
         let arrived = || {
             let mut connections = self.service.liveness.connections.lock();
             connections.arrived(id, host, key, address, Instant::now())
         };
-        self.requests.lock().arrive(id, connection, key, arrived)
+        requests.arrive(id, connection, key, arrived)
     }
 
     /// Follows up a successful renewal. `has_ended` says whether its connection has ended meanwhile.

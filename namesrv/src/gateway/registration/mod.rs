@@ -154,7 +154,8 @@ impl Registrations {
     ) -> RemotingCommand {
         ticket.wait().await;
         let deadline = self.deadline();
-        let PendingRegistration { connection, caller, key, hash, .. } = &pending;
+        let PendingRegistration { connection, caller, header, key, hash, .. } = &pending;
+        let tickets = (ticket, self.arrive_again(*connection, key, &header.broker_addr));
         // The same bytes as before on this connection are not parsed.
         let repeat = self.requests.lock().broker(*connection, key).and_then(|of| of.repeat(*hash));
         if let Some((epoch, digest)) = repeat {
@@ -172,7 +173,7 @@ impl Registrations {
         // it does after a one-way registration.
         let task = tokio::spawn(async move {
             let answer = self.compare(pending, deadline).await;
-            drop(ticket);
+            drop(tickets);
             answer
         });
         task.await

@@ -21,7 +21,7 @@ use super::{Admitted, Registrations, is_temporary, key_of, unanswered};
 use crate::answers::{StockRenewal, StockRenewalAnswer};
 use crate::errors::{ServiceError, Unavailable};
 use crate::gateway::writing::retry;
-use crate::gateway::{Handled, done, failed};
+use crate::gateway::{Handled, done};
 use crate::machine::View;
 use crate::routes::command::{self, BrokerKey};
 use crate::service::request::RenewalWithIdentity;
@@ -83,7 +83,8 @@ pub(in crate::gateway) fn query_version(admitted: Admitted<'_>) -> Handled {
         let Some(stored) = stored.filter(|_| is_live) else { return Ok(version_answer(true)) };
         Ok(version_answer(Some(stored) != asked).with_body(stored.to_json(request.version)))
     };
-    Ok(Reply::later(answer.unwrap_or_else(|error| failed(&error))))
+    // A broker takes any error for "unchanged", and would skip its registration although its lease was not renewed.
+    Ok(Reply::later(answer.unwrap_or_else(|_: ServiceError| version_answer(true))))
 }
 
 /// The answer to QUERY_DATA_VERSION. If `changed` is true, the broker registers again.

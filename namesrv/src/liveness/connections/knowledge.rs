@@ -56,7 +56,7 @@ impl ConnectionTable {
         if now >= since + SHUTDOWN_MAX { Some(latest) } else { broker.first }
     }
 
-    /// The latest epoch that this broker has renewed on this connection: its next request means that epoch.
+    /// The latest epoch that this broker has renewed on this connection. Its next renewal is for that epoch.
     pub(crate) fn latest(&self, id: ConnectionId, key: &BrokerKey) -> Option<Index> {
         self.connections.get(&id)?.brokers.get(key)?.renewed()
     }

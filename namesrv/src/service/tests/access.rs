@@ -13,7 +13,7 @@ use super::*;
 use crate::access::{AccessChange, AccessMode, AccessRole, Identity, Need};
 use crate::alarms::SECRETS_KEY;
 use crate::answers::{ModeChange, QueueChange, StockRenewal, StockRenewalAnswer, TopicChange};
-use crate::fake_log::secrets_key_file;
+use crate::fake_log::{Rounds, secrets_key_file};
 
 /// A replica whose secrets key consists of this byte.
 fn replica(node_id: NodeId, key: Option<u8>) -> (Arc<FakeLog>, Arc<NameService>) {
@@ -301,6 +301,19 @@ async fn a_leader_of_the_first_release_changes_the_routes_and_all_brokers_are_mi
     pair.follower_log.set_peer(call_handler(&pair.leader));
     let refused = operator.change_topic("a".into(), TopicChange::Delete, pair.leader.deadline());
     refused_with(refused.await.expect_err("a new leader's refusal is final"), 400, "system topic");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_leader_changes_no_access_before_it_knows_the_writes_of_the_former_one() {
+    let pair = Pair::secured().await;
+    pair.leader_log.set_rounds(Rounds::Hold);
+    pair.leader_log.begin_term(9, 1);
+    pair.set_mode(AccessMode::Observe, false).await.expect_err("its tables may be stale");
+    let (operator, deadline) = (pair.leader.by_operator(), pair.leader.deadline());
+    let put = operator.put_credential("r".into(), AccessRole::Reader, &[], deadline).await;
+    put.expect_err("its tables may be stale");
+    pair.leader_log.set_rounds(Rounds::Confirm);
+    pair.set_mode(AccessMode::Observe, false).await.expect("it has caught up");
 }
 
 #[tokio::test(start_paused = true)]

@@ -57,6 +57,21 @@ async fn stays_until_its_port_refuses(scene: &ClusterScene, within: Duration) {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_registration_that_has_waited_behind_an_unregistration_ends_with_its_process() {
+    let (scene, mut wires) = with_broker_at(&[2]).await;
+    let wire = wires.to(2);
+    wire.send(stock().unregistration()).await;
+    wire.send(stock().registration()).await;
+    wire.answered().await;
+    wire.answered().await;
+    scene.replicate().await;
+    assert!(scene.is_alive("a"));
+    sleep(Duration::from_millis(100)).await;
+    scene.kill(wires);
+    scene.is_gone_within(SOON).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_killed_broker_is_gone_whatever_replicas_it_knew_and_whichever_is_down() {
     let replica_sets = [&[1, 2, 3][..], &[1, 2], &[2, 3], &[1], &[2], &[3]];
     for (connected, down) in iproduct!(replica_sets, [None, Some(2), Some(3)]) {

@@ -231,12 +231,16 @@ async fn a_renewal_may_take_as_long_as_the_election_timeout() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_query_of_the_data_version_is_not_overtaken_by_a_later_registration() {
-    let (_scene, stock, mut wires) = with_stock().await;
+async fn a_query_of_the_data_version_needs_a_renewal_and_is_not_overtaken_by_a_registration() {
+    let (scene, stock, mut wires) = with_stock().await;
     let mut query =
         stock.unregistration().with_body(stock.body.data_version.to_json(stock.version));
     query.code = request::QUERY_DATA_VERSION;
     let wire = wires.to(1);
+    scene.leader().log.set_rounds(Rounds::Hold);
+    let unrenewed = wire.ask(query.clone()).await;
+    assert_eq!(unrenewed.ext.get("changed"), Some("true"), "an error would count as unchanged");
+    scene.leader().log.set_rounds(Rounds::Confirm);
     wire.send(query).await;
     wire.send(oneway(stock.and("V").registration())).await;
     assert_eq!(wire.receive().await.expect("an answer").ext.get("changed"), Some("false"));

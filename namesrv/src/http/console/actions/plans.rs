@@ -231,7 +231,8 @@ pub(super) fn drain(
     }
     tables.require_finished_upgrade()?;
     let force = fields.given("force").is_some();
-    let refusal = run_blocking(|| service.refuse_unsafe_drain(tables, broker, missing)).err();
+    let refusal =
+        run_blocking(|| service.refuse_unsafe_drain(tables, broker, for_ms, missing)).err();
     let preview = html! {
         p {
             "For " b { (duration(for_ms)) } " producers will send nothing to " b { (name(broker)) } "."
