@@ -42,7 +42,7 @@ groups:
         annotations:
           summary: Many brokers of {{ $labels.job }} fell silent at once.
           description: >-
-            Check the network. None is removed until brake-hold has passed; then they are, and the alarm stays.
+            Check the network. The brokers are removed only after brake-hold has passed. The alarm stays on after that.
             `signpost cluster release mass-expiry --token-file FILE` removes them at once, and ends the alarm.
 
       - alert: SignpostGroupWithoutMaster
