@@ -94,6 +94,7 @@ pub(crate) async fn run(mq: &Client, knows_new_groups: bool) {
         ordered_handover(mq),
         broadcasting(mq),
         pulling(mq),
+        seeks_the_first_message_of_a_millisecond(mq),
         a_topic_created_again(mq),
         OptionFuture::from(knows_new_groups.then(|| starts(mq))),
     );
@@ -330,15 +331,22 @@ async fn starts(mq: &Client) {
     gets(&mut last, &["meanwhile"]).await;
     topic_with(mq, "future", &["first of a new topic"]).await;
     gets(&mut last, &["first of a new topic"]).await;
+}
 
-    // The messages of a batch have the same time. A search of 4.9 ends at any of them.
-    let bodies = ["1", "2", "3", "4", "5", "6", "7", "8", "9"];
-    gets(&mut since, &["meanwhile"]).await;
+/// The messages of a batch have the same time, and a search of 4.9 ends at any of them.
+async fn seeks_the_first_message_of_a_millisecond(mq: &Client) {
+    let producer = topic_with(mq, "instant", &["early"]).await;
     between_messages().await;
-    producer.send_batch(&bodies.map(|body| Message::new("history", body))).await.expect("sent");
-    let time = next(&mut since).await.stored_at();
-    let mut exact = member("exact", StartFrom::Time(time)).start().await.expect("started");
-    gets(&mut exact, &bodies).await;
+    producer.send_batch(&vec![Message::new("instant", "same"); 9]).await.expect("sent");
+    let queue = mq.queues("instant").await.expect("a route").remove(0);
+    let mut consumer = mq.consumer("instant").start_pull().await.expect("started");
+    consumer.assign([queue.clone()]).await.expect("assigned");
+    consumer.seek_to(&queue, StartFrom::First).await.expect("found");
+    let mut time = SystemTime::UNIX_EPOCH;
+    for _ in 0..10 {
+        time = consumer.poll(1, PATIENCE).await[0].stored_at();
+    }
+    assert_eq!(consumer.seek_to(&queue, StartFrom::Time(time)).await.expect("found"), 1);
 }
 
 /// An operator moves a running group back and forth, as `mqadmin resetOffsetByTime` does. `broker` speaks plain text.
