@@ -82,6 +82,14 @@ async fn a_connect_timeout_above_the_time_of_an_attempt_makes_no_replica_unreach
     let [connect_timeout, call_timeout] = [Duration::MAX, Duration::from_secs(10)];
     let client = fake.client(Options { connect_timeout, call_timeout, ..Options::default() });
     client.route("t", ReadMode::Linearizable).await.expect("a late connection is used");
+
+    // The first call's connection is made while the second still connects. At its deadline the second must not use it.
+    let client = fake.client(Options { connect_timeout, ..Options::default() });
+    let hasty = client.with_timeout(Duration::from_millis(900));
+    for _ in 0..2 {
+        assert!(hasty.put_kv("n", "k", "v", None).await.unwrap_err().is_definite(), "not sent");
+        sleep(Duration::from_millis(600)).await;
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,16 +1,17 @@
-//! Commits that race with a reset of the offset, or with a topic that is created again.
+//! A pull consumer's queue: commits that race with a reset or with a topic that is created again, and its end.
 
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use signpost_mq::PullConsumer;
+use signpost_remoting::message::StoredMessage;
 use signpost_remoting::{RemotingCommand, Reply, request, response};
 use signpost_testkit::requests::answer_with;
 use signpost_testkit::wait::PATIENCE;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::script::{after, answer, client_of, message, skip_seconds, with_one_message};
+use crate::script::{after, answer, client_of, message, record, skip_seconds, with_one_message};
 
 async fn consumer_at(address: &str) -> PullConsumer {
     let mq = client_of(&[("a", address)]);
@@ -151,4 +152,24 @@ async fn a_reset_is_obeyed_although_the_marks_cannot_be_checked() {
     for offset in ["0", "6", "7"] {
         assert_eq!(timeout(PATIENCE, pulls.recv()).await, Ok(Some(offset.to_owned())));
     }
+}
+
+/// Both messages of one answer share its memory. An answer of over 2 MiB does not share it with its connection.
+#[tokio::test]
+async fn a_queue_that_is_given_up_frees_its_messages_although_nobody_polls() {
+    let records = [0, 1].map(|queue_offset| {
+        record(StoredMessage { queue_offset, body: vec![7; 2 << 20].into(), ..Default::default() })
+            .body
+    });
+    let both = answer(response::SUCCESS, 2).with_body(records.concat());
+    let (address, _port) = answer_with(move |_, asked| match asked.ext.get("queueOffset") {
+        Some("0") => Reply::Now(both.clone()),
+        _ => with_one_message(&asked),
+    })
+    .await;
+    let mut consumer = consumer_at(&address).await;
+    let body = consumer.poll(1, PATIENCE).await[0].body().unwrap();
+    assert!(!body.is_unique(), "the second message waits");
+    consumer.assign([]).await.unwrap();
+    assert!(body.is_unique());
 }

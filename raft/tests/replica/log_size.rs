@@ -15,6 +15,12 @@ async fn started() -> (Cluster, Vec<Node>) {
     cluster.started().await
 }
 
+async fn three_started() -> (Cluster, Vec<Node>) {
+    let mut cluster = Cluster::patient([1, 2, 3]);
+    cluster.common.log_bytes_max = LOG_BYTES_MAX as u64;
+    cluster.with_networks().await
+}
+
 /// Appends an entry that is not enough for a purge. Two of them are.
 async fn append_a_third(nodes: &[Node]) -> u64 {
     propose(nodes, &"x".repeat(LOG_BYTES_MAX / 3)).await
@@ -54,9 +60,7 @@ async fn entries_from_before_a_restart_count() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_steps_down_while_a_purge_waits_for_a_follower_still_purges() {
-    let mut cluster = Cluster::patient([1, 2, 3]);
-    cluster.common.log_bytes_max = LOG_BYTES_MAX as u64;
-    let (cluster, mut nodes) = cluster.with_networks().await;
+    let (cluster, mut nodes) = three_started().await;
     let former = take_leader(&mut nodes).await;
     cluster.networks[&former.id()].set(&cluster.common.peers[&nodes[1].id()], Trouble::Held);
     let large = "x".repeat(LOG_BYTES_MAX);
@@ -72,9 +76,7 @@ async fn a_leader_that_steps_down_while_a_purge_waits_for_a_follower_still_purge
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_that_answers_in_time_but_cannot_keep_up_gets_a_snapshot() {
-    let mut cluster = Cluster::patient([1, 2, 3]);
-    cluster.common.log_bytes_max = LOG_BYTES_MAX as u64;
-    let (cluster, mut nodes) = cluster.with_networks().await;
+    let (cluster, mut nodes) = three_started().await;
     let lead = take_leader(&mut nodes).await;
     let (slow, sync, mut index) = (&nodes[0], Duration::from_secs(2), 0);
     // It takes 1 MiB with each sync, so it would need half a minute for these entries.

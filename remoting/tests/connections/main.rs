@@ -1,6 +1,7 @@
 //! Connections, over a network in memory whose clock stands still while all tasks wait, and over TCP.
 
 mod client;
+mod frame_memory;
 mod net;
 mod proxied;
 mod server;

@@ -47,54 +47,6 @@ async fn answers_overtake_each_other_and_mirror_their_requests() {
     assert!(first.is_response() && second.is_response());
 }
 
-/// The limit is 32 frames. Each stalled peer sends all but the last byte of one.
-#[tokio::test(start_paused = true)]
-async fn incomplete_frames_share_a_limit_and_stalled_ones_give_way() {
-    let frame = frames([&request(15, 1).with_body(vec![7; 300_000])]);
-    let (most, last) = frame.split_at(frame.len() - 1);
-    let limit = frame.len();
-    let server = answering(echo).start_with(|of| of.connection.frame.max_frame_bytes = limit);
-    let mut stalled = Vec::new();
-    for _ in 0..34 {
-        let mut peer = server.at.connect();
-        // The last two are closed while they write.
-        let _ = peer.write_all(most).await;
-        stalled.push(peer);
-        sleep(Duration::from_millis(1)).await;
-    }
-    assert_eq!(server.take_reasons(), [CloseReason::Requested, CloseReason::Requested]);
-    assert_eq!(server.connect().ask(request(15, 2)).await.opaque, 2, "small ones need no share");
-
-    sleep(5 * SECOND).await;
-    // These stay open, and must give their shares back.
-    let mut prompt = Vec::from_iter((0..40).map(|_| server.connect()));
-    for peer in &mut prompt {
-        assert_eq!(peer.ask(request(15, 3).with_body(vec![7; 290_000])).await.opaque, 3);
-    }
-    assert!(stalled[0].write_all(last).await.is_err(), "the oldest has given way");
-    for peer in &mut stalled[1..32] {
-        peer.write_all(last).await.unwrap();
-        peer.read_u8().await.expect("it is answered");
-    }
-}
-
-/// Forty frames arrive side by side in ten seconds, and the limit has room for 32.
-#[tokio::test(start_paused = true)]
-async fn frames_that_keep_arriving_do_not_give_way_to_newer_ones() {
-    let frame = frames([&request(15, 1).with_body(vec![7; 1_000_000])]);
-    let limit = frame.len();
-    let server = answering(echo).start_with(|of| of.connection.frame.max_frame_bytes = limit);
-    let mut peers = Vec::from_iter((0..40).map(|_| server.at.connect()));
-    for part in frame.chunks(limit / 10 + 1) {
-        for peer in &mut peers {
-            let _ = peer.write_all(part).await;
-            sleep(SECOND / 40).await;
-        }
-    }
-    assert!(peers[39].read_u8().await.is_err(), "the newest has given way");
-    peers[0].read_u8().await.expect("the oldest is answered");
-}
-
 #[tokio::test(start_paused = true)]
 async fn one_way_requests_get_no_answer_and_others_always_do() {
     let server = answering(echo).start();

@@ -1,7 +1,11 @@
 //! The store of a slave: it becomes a copy of its master's, wherever the power is cut.
 
-use bytes::BytesMut;
+use std::time::Instant;
 
+use bytes::BytesMut;
+use signpost_testkit::wait::PATIENCE;
+
+use super::super::checkpointer::Task;
 use super::super::epochs::{Epoch, Epochs};
 use super::super::replica_file::ReplicaFile;
 use super::super::{LogState, Piece};
@@ -260,6 +264,29 @@ async fn retention_keeps_a_segment_that_a_slave_has_begun_to_cut() {
             .unwrap();
         assert_eq!(slave.reader().log_start(), log_start);
     }
+}
+
+#[tokio::test]
+async fn a_cut_is_refused_if_a_removal_that_had_begun_takes_its_place_away() {
+    let master = master_of(&SimDisk::default(), MASTER, 1).await;
+    let end = send(&master, 0..42).await[1].physical_offset.unsigned_abs();
+    let log = MasterLog::of(&master).await;
+    let slave = log.slave_on(&SimDisk::default(), SLAVE).await;
+    let (reader, last) = (slave.reader(), slave.reader().segment_start(log.state.end - 1).unwrap());
+    reader.confirm(|known| known.offset = last);
+    // The removal goes on only when the cut has begun.
+    let removal = Task::Run(Box::new(move |checkpointer| {
+        let deadline = Instant::now() + PATIENCE;
+        while reader.confirm_offset() > end {
+            assert!(Instant::now() < deadline, "the cut has not lowered the confirm offset");
+            std::thread::sleep(Duration::from_millis(1));
+        }
+        checkpointer.drop_before(last)
+    }));
+    slave.checkpointer.send((removal, None)).unwrap();
+    let refused = slave.truncate(end, &log.state.epochs).await.unwrap_err();
+    assert_contains(&refused, &["retention has removed"]);
+    assert_eq!((slave.reader().log_start(), slave.reader().written()), (last, log.state.end));
 }
 
 #[tokio::test]
