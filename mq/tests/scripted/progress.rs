@@ -1,4 +1,4 @@
-//! A pull consumer's queue: commits that race with a reset or with a topic that is created again, and its end.
+//! A pull consumer's commits that race with a reset or with a topic that is created again, and queues that it gives up.
 
 use std::time::Duration;
 

@@ -18,7 +18,7 @@ fn largest_frame_and_server(body_bytes: usize) -> (BytesMut, Running<Net>) {
     (frame, server)
 }
 
-/// Each stalled peer sends all but the last byte of one.
+/// Each stalled peer sends all but the last byte of a frame.
 #[tokio::test(start_paused = true)]
 async fn incomplete_frames_share_a_limit_and_stalled_ones_give_way() {
     let (frame, server) = largest_frame_and_server(300_000);
