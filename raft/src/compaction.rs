@@ -30,7 +30,7 @@ pub(crate) async fn limit_log_bytes(core: Arc<Core>, cutoff: LogCutoff) {
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     // The index of the last requested purge, and the term in which it was requested.
     let (mut requested_index, mut requested_term) = (0, 0);
-    // The index of the latest snapshot at the tick before. Members that keep up have passed it.
+    // The index of the latest snapshot at the tick before. Members that keep up have all entries up to it.
     let mut earlier_snapshot = 0;
     loop {
         ticks.tick().await;

@@ -41,10 +41,10 @@ pub(crate) async fn send_heartbeats(core: Arc<Core>) {
 }
 
 /// Whether this leader has lost its quorum but may still reach a follower. As long as that follower gets heartbeats, it
-/// votes for nobody else. With three members, the leader and that follower are a quorum.
+/// votes for nobody else. With three members, the leader and that follower are a quorum, unless the leader is removing itself.
 pub(crate) fn may_block_an_election(core: &Core) -> bool {
     let status = core.status.borrow();
-    status.leader.is_none() && status.members.len() > 3
+    status.leader.is_none() && (status.members.len() > 3 || core.peer(status.node_id).is_none())
 }
 
 /// Asks a voter to take over the leadership, and waits until another replica leads. Returns that replica.

@@ -205,7 +205,8 @@ async fn knows_of_removal(
     info: &ReplicaInfo,
     included_at: Option<Index>,
 ) -> bool {
-    if !info.lacks(core.identity().info().cluster, core.node_id()) {
+    let ReplicaInfo { cluster, id, disk_id, .. } = *core.identity().info();
+    if !info.lacks(cluster, id, disk_id) {
         return false;
     }
     match included_at {
@@ -217,7 +218,7 @@ async fn knows_of_removal(
     }
 }
 
-/// What a replica tells its callers when the leader's membership lacks it, and [`was_removed_by`] does not hold.
+/// What a replica tells its callers when the leader's membership lacks it, but that does not prove a removal.
 pub(crate) const NOT_A_MEMBER: &str =
     "this replica is not a member: its addition is not committed yet, or it was removed";
 

@@ -178,7 +178,7 @@ impl RunningReplica {
         self.change(guard.log_id, ChangeMembers::AddVoterIds(BTreeSet::from([id])), deadline).await
     }
 
-    /// Removes a replica for ever. Its number is never given again.
+    /// Removes a replica for ever. Its number must not be used again.
     pub async fn remove(&self, id: NodeId, deadline: Instant) -> Result<Index, MemberError> {
         let guard = self.begin_change(deadline).await?;
         let ids = BTreeSet::from([id]);
@@ -368,7 +368,7 @@ impl RunningReplica {
             }) if expected == checked => {
                 refused("the members have changed meanwhile: check them, and try again")
             }
-            // The entry has been appended, or another one has.
+            // The latest membership is no longer the checked one, so this change may be in the log.
             _ if !self.latest_membership().await.is_ok_and(|of| *of.0.log_id() == checked) => {
                 Err(begun())
             }

@@ -102,8 +102,8 @@ impl fmt::Display for Trouble {
                 )
             }
             Trouble::NoLeader => f.write_str(
-                "no leader speaks to this replica, though a majority of the replicas answers it: none \
-                 of them is elected, or the leader does not reach this one; their status says which",
+                "no leader speaks to this replica, though a majority of the replicas answers it: either none \
+                 is elected, or the leader does not reach this replica. `signpost cluster status` shows whether there is one",
             ),
         }
     }

@@ -74,9 +74,8 @@ impl Core {
             mpsc::error::TrySendError::Full(_) => ReadError::Overloaded,
             mpsc::error::TrySendError::Closed(_) => ReadError::Stopped,
         })?;
-        // Each round has its own timeout. If the deadline is more than three such timeouts away, the current round and
-        // the next one both end before it. Then the read needs no timer of its own. A timer would double the cost of the
-        // read.
+        // A timer would double the cost of a read. None is needed if the deadline is more than three round timeouts
+        // away, because the current round and the next one both end before it.
         if deadline > Instant::now() + self.round_timeout() * 3 {
             return round.await.unwrap_or(Err(ReadError::Stopped));
         }

@@ -217,14 +217,15 @@ pub(crate) async fn follow_openraft(core: Arc<Core>, mut updater: StatusUpdater)
         wait_until_complete(&changes, core.raft.metrics()).await;
         let status = updater.update(&core);
         let (index, stored) = (status.membership_index, core.store.identity.get());
-        // After a restart, the stored number may be that of a later membership than the status has.
+        // After a restart, the highest replica number on the disk may come from a later membership than the status shows.
         let is_sure = status.role == Role::Leader && stored.held_at <= Some(index);
         let highest_used = if is_sure { stored.highest_node_id } else { 0 };
         core.identity().set_members(index, status.members.clone(), highest_used);
         let latest = changes.borrow_watched().membership_config.clone();
         core.dialer.addresses.update(latest.membership().nodes());
         updater.log_changes(&status);
-        if let Err(error) = store_membership(&core, &status).await {
+        // A disk that hangs must not stop the updates. The sync goes on without this task.
+        if let Ok(Err(error)) = timeout(UPDATE_INTERVAL, store_membership(&core, &status)).await {
             tracing::error!(%error, "cannot write what the membership says of this replica");
         }
         if !status.disk_ok {
@@ -243,10 +244,15 @@ pub(crate) async fn follow_openraft(core: Arc<Core>, mut updater: StatusUpdater)
 
 async fn store_membership(core: &Core, status: &Status) -> std::io::Result<()> {
     let identity = &core.store.identity;
-    if status.includes(status.node_id) {
-        identity.note_held(status.membership_index).await?;
-    }
-    identity.note_node_id(status.members.last().map_or(0, |member| member.id)).await
+    let held = async {
+        match status.includes(status.node_id) {
+            true => identity.note_held(status.membership_index).await,
+            false => Ok(()),
+        }
+    };
+    // Both are written before either sync is waited for, because the caller may stop waiting.
+    let highest = identity.note_node_id(status.members.last().map_or(0, |member| member.id));
+    tokio::try_join!(biased; held, highest).map(drop)
 }
 
 /// Stops the replica when the machine has panicked. Openraft would notice it only with the next entry.

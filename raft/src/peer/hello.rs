@@ -96,11 +96,11 @@ pub(crate) struct ReplicaInfo {
 }
 
 impl ReplicaInfo {
-    /// Whether the replica knows a membership of this cluster, and `id` is not in it.
-    pub(crate) fn lacks(&self, cluster: Option<Uuid>, id: NodeId) -> bool {
+    /// Whether the replica knows a membership of this cluster, and replica `id` with this disk is not in it.
+    pub(crate) fn lacks(&self, cluster: Option<Uuid>, id: NodeId, disk: Uuid) -> bool {
         self.cluster == cluster
             && self.membership_index > 0
-            && self.members.iter().all(|member| member.id != id)
+            && self.members.iter().all(|member| (member.id, member.disk_id) != (id, disk))
     }
 }
 
@@ -165,7 +165,8 @@ pub(crate) fn judge(hello: &Hello, cluster_name: &str, us: &ReplicaInfo) -> Verd
         return Verdict::Refuse(Refusal::Node { ours: us.id });
     }
     if hello.purpose == Purpose::Probe {
-        let is_removed = us.lacks(hello.cluster, hello.from) && hello.from <= us.highest_used;
+        let is_removed =
+            us.lacks(hello.cluster, hello.from, hello.from_disk) && hello.from <= us.highest_used;
         if is_removed && hello.to_disk == Some(us.disk_id) {
             return Verdict::Refuse(Refusal::Removed { membership_index: us.membership_index });
         }
@@ -288,6 +289,8 @@ mod tests {
         let asks = |from| Hello { from, purpose: Purpose::Probe, ..hello() };
         let removed = Verdict::Refuse(Refusal::Removed { membership_index: 1 });
         assert_eq!(judge(&asks(4), "names", &us), removed);
+        let former_owner = Hello { from_disk: Uuid::from_u128(12), ..asks(1) };
+        assert_eq!(judge(&former_owner, "names", &us), removed);
         let foreign = Hello { cluster: Some(Uuid::from_u128(8)), ..asks(4) };
         for other in [asks(1), asks(5), Hello { to_disk: None, ..asks(4) }, foreign] {
             assert_eq!(judge(&other, "names", &us), Verdict::Accept, "{other:?}");

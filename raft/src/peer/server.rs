@@ -12,7 +12,6 @@ use super::frame::Frames;
 use super::hello::{Hello, HelloReply, Purpose, Refusal, Verdict, judge};
 use super::version::{Announcement, PROTOCOL_VERSION_MAX};
 use super::{calls, rpc, snapshots};
-use crate::machine::NodeId;
 use crate::network::{Listener, Stream};
 use crate::shared::Core;
 
@@ -74,7 +73,7 @@ async fn connection(stream: Box<dyn Stream>, from: SocketAddr, core: &Arc<Core>)
     };
     let verdict = judge(&hello, &identity.cluster_name, &identity.info());
     match verdict {
-        Verdict::Refuse(Refusal::Removed { .. }) if !leads_without(core, hello.from).await => {}
+        Verdict::Refuse(Refusal::Removed { .. }) if !leads_without(core, &hello).await => {}
         Verdict::Refuse(refusal) => return refuse(refusal).await,
         Verdict::Accept | Verdict::Join(_) => {}
     }
@@ -98,12 +97,12 @@ async fn connection(stream: Box<dyn Stream>, from: SocketAddr, core: &Arc<Core>)
     core.stop_on_panic(accepted).await.unwrap_or(Ok(()))
 }
 
-/// Whether a quorum confirms this replica as the leader, and its membership lacks `id`. The quorum is needed because a
+/// Whether a quorum confirms this replica as the leader, and its membership lacks the sender. The quorum is needed because a
 /// reported removal is final, and a leader that is cut off does not know which replicas its successor has added.
-async fn leads_without(core: &Core, id: NodeId) -> bool {
+async fn leads_without(core: &Core, hello: &Hello) -> bool {
     let deadline = Instant::now() + core.round_timeout();
     let Ok(round) = core.join_next_round(deadline).await else { return false };
     round.leader == core.node_id()
         && core.wait_until_applied(round.index, None, deadline).await.is_ok()
-        && core.peer(id).is_none()
+        && core.peer(hello.from).is_none_or(|member| member.disk_id != hello.from_disk)
 }

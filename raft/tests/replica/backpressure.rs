@@ -115,6 +115,24 @@ async fn a_new_replica_whose_disk_hangs_does_not_keep_the_attempts_to_add_it() {
     until("no attempt still waits", || abandoned_connections(&address) == 0).await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_status_of_a_replica_whose_disk_hangs_shows_each_change_of_the_members() {
+    let (cluster, nodes) = Cluster::patient([1, 2, 3]).simulated().await;
+    let lead = leader(&nodes).await;
+    cluster.disks[&lead.id()].set_sync_latency(Some(STUCK));
+    let mut learners = Vec::new();
+    for id in [4, 5] {
+        let (learner, address) = cluster.start_joining(id, SimulatedDisk::new(id)).await;
+        learners.push(learner);
+        tokio::join!(
+            lead.replica.add_learner(id, address, soon()),
+            lead.until("it shows the learner", |status| status.includes(id))
+        )
+        .0
+        .expect("the followers commit it");
+    }
+}
+
 /// How many connections to this address only the caller has closed (TCP's state CLOSE_WAIT).
 fn abandoned_connections(address: &str) -> usize {
     let port = format!(":{:04X}", address.parse::<SocketAddr>().unwrap().port());

@@ -174,3 +174,22 @@ async fn a_leader_that_reaches_only_a_minority_lets_the_majority_elect_another()
         _ = throughout(DEADLINE, read) => panic!("nobody is elected"),
     }
 }
+
+/// The removal counts from its append, so the leader needs both followers, and they need each other.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_that_removes_itself_and_reaches_one_follower_lets_the_two_elect_another() {
+    let (cluster, mut nodes) = Cluster::patient([1, 2, 3]).with_networks().await;
+    let (former, cut_off) = (take_leader(&mut nodes).await, &nodes[0]);
+    let last_index = || nodes[1].replica.log_counters().last_index;
+    let (before, slow) = (last_index(), PATIENT_ELECTION_MIN);
+    cluster.disks[&cut_off.id()].set_sync_latency(Some(slow..=slow));
+    tokio::select! {
+        removed = former.replica.remove(former.id(), soon()) => panic!("one has not synced it: {removed:?}"),
+        () = crate::cluster::until("a follower has the entry", || last_index() > before) => {}
+    }
+    for (from, to) in [(cut_off, &former), (&former, cut_off)] {
+        cluster.networks[&from.id()].set(&cluster.common.peers[&to.id()], Trouble::Held);
+    }
+    cluster.disks[&cut_off.id()].set_sync_latency(None);
+    leader(&nodes).await;
+}
