@@ -48,6 +48,11 @@ impl TopicAttributes {
     pub(crate) async fn set(&self, topic: &str, attributes: Attributes) -> Result<(), Refused> {
         self.0.set(topic, Some(attributes).filter(|all| !all.is_empty())).await
     }
+
+    /// Removes the attributes of all other topics.
+    pub(crate) async fn retain(&self, is_kept: impl Fn(&str) -> bool) -> Result<(), Refused> {
+        self.0.replace(|table| table.topic_attributes.retain(|topic, _| is_kept(topic))).await
+    }
 }
 
 /// A topic's attributes after these changes, `+name=value` and `-name` separated by commas.

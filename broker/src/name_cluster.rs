@@ -74,6 +74,8 @@ pub(crate) struct NameCluster {
     /// Topics that this broker has created and the name cluster has not confirmed yet. Topics that were on disk at the
     /// start count as confirmed.
     pub(crate) unconfirmed: TopicSet,
+    /// Retry and dead-letter topics that this broker has created and not yet seen in a route. No send waits for that.
+    pub(crate) new_of_groups: TopicSet,
     /// Topics whose deletion the name cluster has ordered and this broker has not finished. The broker refuses new messages
     /// for them, because a retry of the deletion would delete these too. This repeats what `TopicChanges` knows, for sends
     /// to read without its lock.
@@ -103,6 +105,7 @@ impl NameCluster {
             // This value means "not registered". The broker's start replaces it.
             lease: watch::Sender::default().subscribe(),
             unconfirmed: TopicSet::default(),
+            new_of_groups: TopicSet::default(),
             being_deleted: TopicSet::default(),
             listed_deletions: TopicSet::default(),
             failed_changes: Mutex::default(),

@@ -262,9 +262,15 @@ impl TopicFile {
         self.file.between_changes(|_| ()).await;
     }
 
-    /// Reports a topic again, as it is now.
+    /// Reports a topic as deleted, and then as it is now. The name cluster ignores what a broker merely repeats.
     pub(crate) async fn report_again(&self, name: &str) {
-        self.file.between_changes(self.report(name)).await;
+        let deletion = TopicChange { topics: [(name.to_owned(), None)].into(), data_version: None };
+        let (changes, report) = (self.changes.clone(), self.report(name));
+        let both = move |table: &TopicTable| {
+            let _ = changes.send(deletion);
+            report(table);
+        };
+        self.file.between_changes(both).await;
     }
 
     /// Whether no change of this topic waits for an acknowledgement. A change that is being written is finished first.

@@ -188,6 +188,7 @@ impl<'a> MasterTables<'a> {
             service.attributes.set(&name, attributes).await?;
             topics.insert(name, topic);
         }
+        service.attributes.retain(|name| topics.contains_key(name)).await?;
         service.topics.replace(topics, &service.config).await?;
         self.has_topics.store(true, Ordering::Relaxed);
         self.replication.topics_as_of.store(log_end, Ordering::Relaxed);

@@ -67,8 +67,9 @@ impl Service {
     async fn prepare_group(&self, name: &str) -> Result<(), Refused> {
         let queues = self.groups.ensure(name).await?.retry_queue_nums;
         let topic = format!("{RETRY_PREFIX}{name}");
-        if !self.name_cluster.listed_deletions.has(&topic) {
-            self.topics.ensure(&topic, queues.try_into().unwrap_or_default()).await?;
+        let names = &self.name_cluster;
+        if !names.listed_deletions.has(&topic) && !names.being_deleted.has(&topic) {
+            self.ensure_topic_of_group(&topic, queues.try_into().unwrap_or_default()).await?;
         }
         Ok(())
     }

@@ -143,14 +143,26 @@ impl Service {
     /// Reports a new topic again if the name cluster has acknowledged it but has no route for it. The name cluster ignores
     /// a topic while it waits for this broker to delete it, and so it may miss that the topic was created anew.
     async fn repeat_new_topics(&self) {
-        for topic in self.name_cluster.unconfirmed.all() {
-            if !self.name_cluster.lease.borrow().settled {
-                return;
+        let names = &self.name_cluster;
+        for topic in names.new_of_groups.all() {
+            if self.topics.get(&topic).is_none() {
+                names.new_of_groups.remove(&topic);
             }
-            match self.name_cluster.fetch_route(&topic, BACKGROUND_TIMEOUT).await {
-                RouteAnswer::OnThisBroker(_) => self.name_cluster.unconfirmed.remove(&topic),
-                RouteAnswer::NotOnThisBroker => self.topics.report_again(&topic).await,
-                RouteAnswer::Unknown => return,
+        }
+        for new in [&names.unconfirmed, &names.new_of_groups] {
+            for topic in new.all() {
+                if !names.lease.borrow().settled {
+                    return;
+                }
+                // Skip a topic whose report is still under way: repeating it could briefly remove its new route.
+                if self.topics.get(&topic).is_none() || !self.topics.is_acknowledged(&topic).await {
+                    continue;
+                }
+                match names.fetch_route(&topic, BACKGROUND_TIMEOUT).await {
+                    RouteAnswer::OnThisBroker(_) => new.remove(&topic),
+                    RouteAnswer::NotOnThisBroker => self.topics.report_again(&topic).await,
+                    RouteAnswer::Unknown => return,
+                }
             }
         }
     }

@@ -93,7 +93,21 @@ impl Service {
     /// Finds or creates a retry or dead-letter topic, after any pending deletion of it, which would delete the message.
     async fn topic_of_group(&self, name: &str, queues: u32) -> Result<Topic, Refused> {
         self.wait_until_creatable(name).await?;
-        self.topics.ensure(name, queues).await
+        self.ensure_topic_of_group(name, queues).await
+    }
+
+    /// Like [`Self::topic_of_group`], but without waiting for a deletion.
+    pub(super) async fn ensure_topic_of_group(
+        &self,
+        name: &str,
+        queues: u32,
+    ) -> Result<Topic, Refused> {
+        let is_new = self.topics.get(name).is_none();
+        let topic = self.topics.ensure(name, queues).await?;
+        if is_new {
+            self.name_cluster.new_of_groups.add(name);
+        }
+        Ok(topic)
     }
 
     /// Makes a message a dead letter of a group, with no delay.

@@ -261,6 +261,13 @@ async fn a_new_topic_that_the_name_cluster_has_missed_is_reported_again() {
     let operator = stage.client("c");
     assert_eq!(operator.call(17, &topic_fields("T", "4", "6")).await.code, 0);
     stage.names.until("it has the topic", |tables| tables.topics().contains_key("T")).await;
+    // Without the deletion, the name cluster would ignore a topic that it takes for a repeat.
+    let is_put =
+        |tables: &Tables| Vec::from_iter(tables.patches.iter().map(|of| of.topics["T"].is_some()));
+    assert_eq!(is_put(&stage.names.tables()), [true, false, true]);
+    stage.names.tables().ignored_patches = 1;
+    let _consumer = stage.consumer(&["T"]).await;
+    stage.names.until("it has the retry topic", |of| of.topics().contains_key("%RETRY%g")).await;
 }
 
 /// The broker's registration brings the topic back into the routes, if replicas cannot call the broker.

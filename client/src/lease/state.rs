@@ -3,6 +3,8 @@
 //! Renewals and writes have separate timers. Otherwise a write that is always refused, for example of a topic with a bad
 //! name, would let the broker expire.
 
+use std::collections::BTreeSet;
+use std::mem::{replace, take};
 use std::time::Duration;
 
 use super::{
@@ -38,6 +40,9 @@ pub(crate) struct Lease {
     content_sent: bool,
     /// Changes of topics that have not been sent yet.
     pending: TopicChange,
+    /// The pending topics that were deleted and created again. Their deletion is sent first, in a patch of its own.
+    /// Otherwise one with the same settings would count as unchanged, although its route may have been deleted.
+    recreated: BTreeSet<String>,
     /// The request that has no reply yet, and when it was sent.
     in_flight: Option<(SentRequest, Duration)>,
     pub(crate) ttl: Duration,
@@ -90,6 +95,7 @@ impl Lease {
             registration_due: true,
             content_sent: false,
             pending: TopicChange::default(),
+            recreated: BTreeSet::new(),
             in_flight: None,
             held_until: None,
             renew: Timer::default(),
@@ -113,8 +119,18 @@ impl Lease {
             };
         }
         self.content.data_version = change.data_version.or(self.content.data_version);
-        self.pending.extend(change);
+        self.add_pending(change);
         self.content_sent = false;
+    }
+
+    fn add_pending(&mut self, later: TopicChange) {
+        for (topic, config) in later.topics {
+            if config.is_some() && self.pending.topics.get(&topic) == Some(&None) {
+                self.recreated.insert(topic.clone());
+            }
+            self.pending.topics.insert(topic, config);
+        }
+        self.pending.data_version = later.data_version.or(self.pending.data_version);
     }
 
     /// Makes the next heartbeat due now.
@@ -210,7 +226,7 @@ impl Lease {
             self.claim.seq += 1;
             self.content_sent = true;
         }
-        self.pending = TopicChange::default();
+        (self.pending, self.recreated) = Default::default();
         let registration = Registration {
             incarnation: Some(self.claim.incarnation),
             seq: Some(self.claim.seq),
@@ -222,7 +238,12 @@ impl Lease {
 
     fn send_patch(&mut self, now: Duration, epoch: u64) -> Step {
         self.claim.seq += 1;
-        let change = std::mem::take(&mut self.pending);
+        let change = if self.recreated.is_empty() {
+            take(&mut self.pending)
+        } else {
+            let topics = take(&mut self.recreated).into_iter().map(|topic| (topic, None)).collect();
+            TopicChange { topics, data_version: None }
+        };
         let patch = Patch {
             incarnation: self.claim.incarnation,
             epoch,
@@ -306,9 +327,9 @@ impl Lease {
     fn retry_later(&mut self, now: Duration, kind: SentRequest, asked: Option<Duration>) {
         match kind {
             SentRequest::Heartbeat => self.renew = self.backed_off(self.renew, now, asked),
-            SentRequest::Patch(mut change) => {
-                change.extend(std::mem::take(&mut self.pending));
-                self.pending = change;
+            SentRequest::Patch(change) => {
+                let later = replace(&mut self.pending, change);
+                self.add_pending(later);
                 self.back_off_write(now, asked);
             }
             SentRequest::Register | SentRequest::Unregister => self.back_off_write(now, asked),
@@ -375,13 +396,5 @@ impl Lease {
         // `Retry-After` is obeyed, but not for so long that the lease ends.
         let asked = asked.map_or(Duration::ZERO, |asked| asked.min(self.ttl / 4));
         Timer { at: now + backoff + asked, failures: timer.failures.saturating_add(1) }
-    }
-}
-
-impl TopicChange {
-    /// Adds a later change.
-    fn extend(&mut self, later: Self) {
-        self.topics.extend(later.topics);
-        self.data_version = later.data_version.or(self.data_version);
     }
 }

@@ -164,6 +164,24 @@ fn a_patch_that_surely_failed_goes_out_again_with_what_came_since() {
 }
 
 #[test]
+fn the_deletion_of_a_topic_that_was_created_again_is_sent_first_and_until_it_is_done() {
+    let (mut lease, config) = (live(), Some(TopicConfig::default()));
+    lease.change(change("b", None));
+    lease.change(change("b", config.clone()));
+    let done = || Reply::Patched(crate::types::Patched { epoch: 7, index: 8 });
+    let mut now = ms(10);
+    for (config, reply) in
+        [(None, Reply::Refused(Refusal::NotDone(None))), (None, done()), (config, done())]
+    {
+        assert!(!lease.is_up_to_date());
+        let (at, sent) = exchange(&mut lease, now, reply);
+        assert_eq!(patch(sent).topics, change("b", config).topics);
+        now = at;
+    }
+    assert!(lease.is_up_to_date());
+}
+
+#[test]
 fn a_write_that_is_always_refused_does_not_stop_the_renewals() {
     let mut lease = live();
     lease.change(change("not acceptable", Some(TopicConfig::default())));

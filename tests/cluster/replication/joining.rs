@@ -7,7 +7,7 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::time::timeout;
 
 use super::{client, command, pair, serves};
-use crate::support::calls::done;
+use crate::support::calls::{done, update_topic};
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::group::{Member, NAME, TOPIC, equal_logs, insist, led_by, send};
 use crate::support::patient::{STEP_WITHIN, until, until_seen};
@@ -147,4 +147,26 @@ async fn an_old_store_may_begin_a_group_and_is_never_cut_as_a_slave() {
         .ok();
     serves(&client, empty.address, TOPIC, &["old"]).await;
     insist(&client, empty.address, send(TOPIC, "", "it is the master")).await;
+}
+
+#[tokio::test]
+async fn a_topic_that_was_deleted_while_a_slave_was_away_leaves_no_attributes_there() {
+    let ((cluster, mut master, mut slave), client) = (pair("").await, client());
+    let mut ordered = update_topic("fifo", 1, 1, 6);
+    ordered.ext.insert("attributes", "+message.type=FIFO");
+    insist(&client, master.address, ordered).await;
+    let is_ordered = async |broker| {
+        let asked = command(request::GET_TOPIC_CONFIG, &[("topic", "fifo")]);
+        String::from_utf8_lossy(&insist(&client, broker, asked).await.body).contains("FIFO")
+    };
+    assert!(is_ordered(slave.address).await);
+    slave.stop().await;
+    insist(&client, master.address, command(request::DELETE_TOPIC_IN_BROKER, &[("topic", "fifo")]))
+        .await;
+    slave.start("");
+    equal_logs(&master.data_dir, &slave.data_dir).await;
+    led_by(&cluster, master.address, 2).await;
+    master.kill();
+    insist(&client, slave.address, send("fifo", "", "creates it again")).await;
+    assert!(!is_ordered(slave.address).await);
 }
