@@ -17,7 +17,7 @@ use crate::log::{Applied, Round, unexpected};
 use crate::routes::BROKER_IDS_MAX;
 use crate::routes::admission::Admission;
 use crate::routes::command::{
-    BrokerKey, Claim, Patch, Refusal, Register, RouteCommand, RouteOutcome,
+    BrokerKey, Claim, Patch, Protocol, Refusal, Register, RouteCommand, RouteOutcome, Topic,
 };
 use crate::routes::tables::RouteTables;
 use crate::service::NameService;
@@ -63,7 +63,11 @@ impl NameService {
             let has_all_topics = std::ptr::eq(register, listed);
             let register = &*with_next_incarnation_if_reconnected(&view.tables, register, former);
             let command = match (view.tables.admit(register), confirmed.take()) {
-                (Ok(Admission::Change(change)), _) => change.to_difference(register),
+                (Ok(Admission::Change(change)), _) => {
+                    let mut difference = change.to_difference(register);
+                    difference.gone.extend(deleted_from_routes(&view.tables, register));
+                    difference
+                }
                 (Ok(Admission::NewEpoch { .. }), _) => register.clone(),
                 (Ok(Admission::Unchanged { .. }) | Err(_), None) => {
                     drop(view);
@@ -209,6 +213,22 @@ impl NameService {
             );
         }
     }
+}
+
+/// The topics that a stock broker has registered before, and that neither this registration nor the routes have. Its
+/// registrations add to each other, so such topics would otherwise be remembered for as long as it runs.
+fn deleted_from_routes(tables: &RouteTables, register: &Register) -> Vec<Topic> {
+    let name = &register.key.name;
+    // An incremental registration has one topic, and says nothing of the others.
+    let is_full = register.protocol == Protocol::Remoting && register.topics.len() > 1;
+    // Without a master, a slave's topics have no routes although nobody has deleted them.
+    let live = tables.registration(&register.key).filter(|_| is_full && tables.has_master(name));
+    // Comparing the numbers saves a search through all topics at most changes.
+    let live = live.filter(|live| live.content.len() > tables.topics_of_len(name));
+    let known = live.into_iter().flat_map(|live| live.content.iter()).map(|(topic, _)| &**topic);
+    let is_deleted = |topic: &&str| tables.queue(topic, name).is_none();
+    let deleted = known.filter(is_deleted).filter(|topic| !register.topics.contains(topic));
+    deleted.map(str::to_owned).collect()
 }
 
 /// Gives the registration the next incarnation if the live epoch is `former`, so that it begins a new epoch. A broker

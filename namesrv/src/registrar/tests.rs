@@ -10,7 +10,7 @@ use crate::errors::{ServiceError, Unavailable};
 use crate::fake_log::{
     Decision, Proposals, Rounds, Scene, master, queues, registration, stock_master,
 };
-use crate::routes::command::{BrokerKey, Claim, Patch, Register, RouteCommand};
+use crate::routes::command::{BrokerKey, Claim, DataVersion, Patch, Register, RouteCommand};
 
 fn last_proposed(scene: &Scene) -> Register {
     match scene.log.proposed().pop() {
@@ -150,6 +150,26 @@ async fn a_stock_broker_with_the_name_of_another_cluster_s_raises_the_alarm_and_
         let alarms = scene.operator().alarms(scene.deadline()).await.expect("the leader's");
         assert_eq!(alarms.len(), stand, "{address}: a broker that has moved counts once");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stock_broker_s_deleted_topics_are_forgotten_at_its_next_full_registration() {
+    let scene = Scene::new();
+    let register = async |id, counter, topics: &[&str]| {
+        let (key, address) = (BrokerKey { id, ..master("a") }, format!("a-{id}:1"));
+        let data_version = DataVersion { counter, ..DataVersion::default() };
+        let register =
+            Register { key: key.clone(), address, data_version, ..stock_master("a", topics) };
+        scene.register_stock(register, None).await.expect("registered");
+        scene.tables().registration(&key).expect("it is alive").content.len()
+    };
+    register(1, 1, &["A", "B", "C"]).await;
+    assert_eq!(register(1, 2, &["A", "C"]).await, 3, "a slave's topics have no routes yet");
+    register(0, 1, &["A", "B", "C"]).await;
+    scene.log.apply(RouteCommand::DeleteTopic { topic: "B".into(), cluster: None });
+    assert_eq!(register(0, 2, &["D"]).await, 4, "the broker may still have B");
+    assert_eq!(register(0, 3, &["A", "D"]).await, 3);
+    assert_eq!(topics(&scene), ["A", "C", "D"]);
 }
 
 #[tokio::test(start_paused = true)]
