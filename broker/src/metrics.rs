@@ -18,7 +18,7 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::registry::Registry;
-use signpost_remoting::body::stats::PassedSince;
+use signpost_remoting::body::stats::RecentThroughput;
 use signpost_remoting::message::RETRY_PREFIX;
 use smart_default::SmartDefault;
 use tokio::net::TcpListener;
@@ -141,7 +141,7 @@ impl Metrics {
 
     /// The traffic for RocketMQ's name of a statistic and its key (a topic, or `topic@group`). Returns `None` if
     /// the name or the key is unknown.
-    pub(crate) fn passed(&self, name: &str, key: &str) -> Option<PassedSince> {
+    pub(crate) fn passed(&self, name: &str, key: &str) -> Option<RecentThroughput> {
         use Unit::{Bytes, Messages};
         let now_ms = self.elapsed_ms();
         match name {

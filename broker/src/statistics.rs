@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
-use signpost_remoting::body::stats::{Passed, PassedSince};
+use signpost_remoting::body::stats::{RecentThroughput, Throughput};
 
 /// The shortest interval between two samples of the totals.
 const NOTE_EVERY_MS: u64 = 10_000;
@@ -101,7 +101,7 @@ impl Counted {
     }
 
     /// The traffic of the last minute, hour and day.
-    pub(crate) fn passed(&self, unit: Unit, now_ms: u64) -> PassedSince {
+    pub(crate) fn passed(&self, unit: Unit, now_ms: u64) -> RecentThroughput {
         let now = self.totals();
         let of = |totals: Totals| match unit {
             Unit::Messages => totals.messages,
@@ -114,9 +114,9 @@ impl Counted {
             let elapsed_ms = now_ms.saturating_sub(first.at_ms).max(NOTE_EVERY_MS);
             let times = now.times.saturating_sub(first.times).max(1);
             let tps = sum as f64 * 1000.0 / elapsed_ms as f64;
-            Passed { avgpt: sum as f64 / times as f64, sum, tps }
+            Throughput { avgpt: sum as f64 / times as f64, sum, tps }
         });
-        PassedSince { stats_day: day, stats_hour: hour, stats_minute: minute }
+        RecentThroughput { stats_day: day, stats_hour: hour, stats_minute: minute }
     }
 }
 
@@ -139,7 +139,7 @@ impl Statistics {
     }
 
     /// The traffic under this name, if the name is known.
-    pub(crate) fn passed(&self, name: &str, unit: Unit, now_ms: u64) -> Option<PassedSince> {
+    pub(crate) fn passed(&self, name: &str, unit: Unit, now_ms: u64) -> Option<RecentThroughput> {
         self.0.read().get(name).map(|counted| counted.passed(unit, now_ms))
     }
 

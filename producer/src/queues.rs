@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use derive_more::Display;
 use signpost_client::types::{QueueData, Route};
+use signpost_remoting::body::route::order_entries;
 use signpost_remoting::message::QUEUES_MAX;
 
 /// One queue of a topic on one broker.
@@ -69,14 +70,13 @@ impl TopicQueues {
 
     /// The queues that an order configuration names. Entries that cannot be read are left out.
     fn of_order_conf(route: &Route, conf: &str) -> Self {
-        let broker = |entry: &str| {
-            let (name, queues) = entry.trim().split_once(':')?;
-            // Without a limit a typing error could cost much memory.
-            let count = queues.parse().ok().filter(|n| (1..=QUEUES_MAX).contains(n))?;
+        let broker = |(name, count): (&str, u32)| {
             let (broker_name, address) = (name.to_owned(), route.master_of(name).map(Arc::from));
-            Some(BrokerQueues { broker_name, address, count })
+            BrokerQueues { broker_name, address, count }
         };
-        Self { brokers: conf.split(';').filter_map(broker).collect() }
+        // Without a limit a typing error could cost much memory.
+        let entries = order_entries(conf).filter(|(_, count)| (1..=QUEUES_MAX).contains(count));
+        Self { brokers: entries.map(broker).collect() }
     }
 
     /// The queues of a topic that does not exist yet, from the default topic's route: as many as the broker will create
@@ -281,7 +281,7 @@ mod tests {
     #[test]
     fn an_order_configuration_keeps_its_queues_while_a_broker_is_away() {
         let mut route = route(&[("a", &[(0, "a:1")], 6, 8, 8), ("b", &[(1, "b:2")], 6, 8, 8)]);
-        route.order_topic_conf = Some("b:2;broken;x:0;c:99999999999; a:1;".into());
+        route.order_topic_conf = Some("b:2:;broken;x:0;c:99999999999; a:1;".into());
         let queues = TopicQueues::of(&route);
         let all: Vec<_> = queues.queues("t").map(|queue| queue.to_string()).collect();
         assert_eq!(all, ["t@b:0", "t@b:1", "t@a:0"]);

@@ -22,8 +22,7 @@ const HEADER_WORD_BYTES: usize = 4;
 const HEADER_START: usize = LENGTH_WORD_BYTES + HEADER_WORD_BYTES;
 /// Largest value of the 24-bit header length.
 const HEADER_LENGTH_MAX_BYTES: usize = 0x00FF_FFFF;
-/// The buffer of a larger frame is freed with the frame's body. That of a smaller one is used again, and so stays as long
-/// as its connection.
+/// The buffer of a larger frame is freed with the frame's body. A smaller buffer is reused until the connection closes.
 const REUSED_BYTES_MAX: usize = 2 * 1024 * 1024;
 
 /// The limits of one frame.
@@ -138,7 +137,7 @@ impl FrameCodec {
     }
 
     /// Reads the first frame of `src` into `command`, whose memory is used again. `false` means that the frame is
-    /// incomplete, and nothing has changed. After an error `command` has no meaning.
+    /// incomplete, and nothing has changed. After an error `command` must not be used.
     pub(crate) fn decode_into(
         &self,
         src: &mut BytesMut,

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use signpost_client::RouteWatch;
 use signpost_client::types::Route;
 use signpost_mq::{MessageQueue, StartFrom};
-use signpost_remoting::body::heartbeat::{SUBSCRIBE_ALL, TAG};
+use signpost_remoting::body::heartbeat::{SUBSCRIBE_ALL, TAG, trim};
 use signpost_remoting::broker::OffsetResponseHeader;
 use signpost_remoting::message::{QUEUES_MAX, StoredMessage, TOOLS_GROUP, properties, unix_ms};
 use signpost_remoting::pull::{PullHeader, PullResponse, sys_flag};
@@ -184,8 +184,8 @@ impl QueueReader {
 
     /// Passes a message on if it has a wanted tag. Brokers compare only the hashes of tags.
     async fn show(&self, queue: &Queue, message: &StoredMessage) {
-        let named = self.tags.as_deref().filter(|tags| !tags.trim().is_empty());
-        let mut tags = named.unwrap_or(SUBSCRIBE_ALL).split("||").map(str::trim);
+        let named = self.tags.as_deref().filter(|tags| !trim(tags).is_empty());
+        let mut tags = named.unwrap_or(SUBSCRIBE_ALL).split("||").map(trim);
         if tags.any(|tag| tag == SUBSCRIBE_ALL || Some(tag) == message.property(properties::TAGS)) {
             // The callers end when the channel is closed.
             let _ = self.messages.send(ShownMessage::of(message, &queue.broker)).await;

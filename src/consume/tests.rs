@@ -98,11 +98,12 @@ async fn offsets(queue: &Queue, from: StartAt, tags: Option<&str>) -> Vec<i64> {
 
 #[tokio::test]
 async fn a_queue_is_read_from_its_oldest_message_to_its_end() {
-    let (_broker, queue, _stop) = stage(&["A", "B", "A", "C", "B"]).await;
+    let (_broker, queue, _stop) = stage(&["A", "B", "A", "C", "B\u{3000}"]).await;
     assert_eq!(offsets(&queue, StartAt::Earliest, None).await, [5, 6, 7, 8, 9]);
     assert_eq!(offsets(&queue, StartAt::Earliest, Some("")).await, [5, 6, 7, 8, 9]);
     let some = offsets(&queue, StartAt::Earliest, Some("A || C")).await;
     assert_eq!(some, [5, 7, 8], "others of the same hash are left out");
+    assert_eq!(offsets(&queue, StartAt::Earliest, Some("B\u{3000}")).await, [9]);
     assert_eq!(offsets(&queue, StartAt::Latest, None).await, [0_i64; 0]);
 }
 

@@ -77,12 +77,16 @@ fn zone_of(request: &RemotingCommand) -> Option<&str> {
     named.filter(|_| is_true(&request.ext, ZONE_MODE))
 }
 
+/// The characters of a name without their case. RocketMQ ignores the case of zones, also outside ASCII.
+fn folded(name: &str) -> impl Iterator<Item = char> {
+    name.chars().flat_map(char::to_lowercase)
+}
+
 /// Keeps the brokers of this zone, and groups that have lost their master.
 fn keep_zone(route: &mut RouteView, zone: &str) {
     let RouteView { broker_datas, filter_server_table, queue_datas, .. } = route;
     let of_other_zones = broker_datas.extract_if(.., |broker| {
-        let is_of_zone =
-            broker.zone_name.as_deref().is_some_and(|of| of.eq_ignore_ascii_case(zone));
+        let is_of_zone = broker.zone_name.as_deref().is_some_and(|of| folded(of).eq(folded(zone)));
         !is_of_zone && broker.broker_addrs.contains_key(&0)
     });
     for broker in of_other_zones {

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use signpost_raft::machine::Index;
+use signpost_remoting::body::route::order_entries;
 use signpost_remoting::perm::WRITE;
 
 use super::command::{BrokerName, Caller, DrainChange, QueueConfig, Refusal, RouteOutcome};
@@ -73,9 +74,7 @@ impl RouteTables {
 
     /// The brokers in a topic's order configuration, each with its number of queues.
     pub(crate) fn order_conf(&self, topic: &str) -> impl Iterator<Item = (&str, u32)> {
-        let conf = self.kv(ORDER_TOPIC_CONFIG, topic).map_or("", |row| &row.value);
-        let parts = conf.split(';').map(|part| part.split(':'));
-        parts.filter_map(|mut fields| Some((fields.next()?, fields.next()?.trim().parse().ok()?)))
+        order_entries(self.kv(ORDER_TOPIC_CONFIG, topic).map_or("", |row| &row.value))
     }
 
     pub(super) fn change_drain(

@@ -83,7 +83,7 @@ async fn a_zone_sees_its_own_brokers_and_groups_without_a_master() {
         ..registration(name, 1, &["T"])
     };
     replica.register(zoned("a", "East"));
-    replica.register(zoned("b", "west"));
+    replica.register(zoned("b", "Zürich"));
     replica.register(slave("c", 1, &["T", "U"]));
     let in_zone =
         |zone| request(105, &[("topic", "T"), ("__ZONE_MODE", "true"), ("__ZONE_NAME", zone)]);
@@ -97,6 +97,7 @@ async fn a_zone_sees_its_own_brokers_and_groups_without_a_master() {
     };
     let east: (Vec<String>, Vec<String>) = brokers(&replica.ask(in_zone("EAST")).await);
     assert_eq!(east, (vec!["a".to_owned(), "c".to_owned()], vec!["a:10911".to_owned()]));
+    assert_eq!(brokers(&replica.ask(in_zone("ZÜRICH")).await).0, ["b", "c"]);
     assert_eq!(brokers(&replica.ask(in_zone("nowhere")).await), (vec!["c".to_owned()], vec![]));
     for blank in ["", " "] {
         assert_eq!(brokers(&replica.ask(in_zone(blank)).await).0.len(), 3, "{blank:?} is no zone");

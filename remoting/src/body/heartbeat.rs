@@ -99,6 +99,11 @@ fn hash_codes(value: &RawValue, allowance: &Allowance) -> serde_json::Result<Vec
     Ok(codes.into_iter().flatten().collect())
 }
 
+/// Trims as Java does. Other white space, such as U+3000, is part of a tag and of its hash.
+pub fn trim(text: &str) -> &str {
+    text.trim_matches(|character| character <= ' ')
+}
+
 /// The expression that subscribes to all messages.
 pub const SUBSCRIBE_ALL: &str = "*";
 /// The expression type that filters by tags, with `a || b` or `*`. Without a type this one is meant.
@@ -116,11 +121,11 @@ impl Subscription {
             sub_string: expression.to_owned(),
             ..Self::default()
         };
-        if matches!(expression.trim(), "" | SUBSCRIBE_ALL) {
+        if matches!(trim(expression), "" | SUBSCRIBE_ALL) {
             SUBSCRIBE_ALL.clone_into(&mut made.sub_string);
             return Ok(made);
         }
-        for tag in expression.split("||").map(str::trim).filter(|tag| !tag.is_empty()) {
+        for tag in expression.split("||").map(trim).filter(|tag| !tag.is_empty()) {
             if made.tags_set.len() == TAGS_MAX {
                 return Err(format!("more than {TAGS_MAX} tags"));
             }
@@ -142,7 +147,7 @@ impl Subscription {
     pub fn names_no_tag(&self) -> bool {
         self.code_set.is_empty()
             && self.sub_string.contains("||")
-            && self.sub_string.split("||").all(|tag| tag.trim().is_empty())
+            && self.sub_string.split("||").all(|tag| trim(tag).is_empty())
     }
 
     /// The hashes of the tags that the group wants. Empty means all messages. A message without a tag has the hash 0.
@@ -222,5 +227,7 @@ mod tests {
             assert!(all.wanted_hashes().is_empty() && all.sub_string == "*", "{all:?}");
         }
         assert!(Subscription::of_tags("T", "||").is_err());
+        let spaces = Subscription::of_tags("T", "\ta\u{3000} || \u{a0}").unwrap();
+        assert_eq!(spaces.tags_set, ["a\u{3000}", "\u{a0}"]);
     }
 }

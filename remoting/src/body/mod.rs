@@ -18,7 +18,8 @@
 //!
 //! Everything that comes from outside has a limit: depth, inflated bytes, entries, and memory. Reading a
 //! body takes at most four times its bytes and a small constant; for a compressed body the inflated
-//! bytes count. Unknown fields are ignored, and missing ones have the defaults of RocketMQ's classes.
+//! bytes count. Only [`json::parse`] and the readers of [`stats`] have no such limit: they read the answers of servers.
+//! Unknown fields are ignored, and missing ones have the defaults of RocketMQ's classes.
 //!
 //! Source: RocketMQ `remoting.protocol.body`, `remoting.protocol.route` (5.3.3), `common.protocol`
 //! (4.9.8).

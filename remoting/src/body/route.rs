@@ -56,6 +56,13 @@ bodies! {
 from_json!(TopicRouteData);
 to_json!(TopicRouteData);
 
+/// The brokers in an order configuration such as `a:4;b:4`, each with its number of queues. Entries that cannot be read
+/// are left out. As in Java, fields after the second are ignored.
+pub fn order_entries(conf: &str) -> impl Iterator<Item = (&str, u32)> {
+    let entries = conf.split(';').map(|entry| entry.split(':').map(str::trim));
+    entries.filter_map(|mut fields| Some((fields.next()?, fields.next()?.parse().ok()?)))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

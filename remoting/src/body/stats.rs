@@ -45,7 +45,7 @@ pub struct Progress {
 
 /// Throughput in one period of time.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize)]
-pub struct Passed {
+pub struct Throughput {
     /// The average of one request.
     pub avgpt: f64,
     /// The total.
@@ -57,16 +57,16 @@ pub struct Passed {
 /// The answer to `VIEW_BROKER_STATS_DATA` (315): recent throughput.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub struct PassedSince {
+pub struct RecentThroughput {
     /// In the last 24 hours.
-    pub stats_day: Passed,
+    pub stats_day: Throughput,
     /// In the last hour.
-    pub stats_hour: Passed,
+    pub stats_hour: Throughput,
     /// In the last minute.
-    pub stats_minute: Passed,
+    pub stats_minute: Throughput,
 }
 
-to_json!(PassedSince);
+to_json!(RecentThroughput);
 
 /// A group's progress in the queues of a topic.
 #[derive(Debug, Clone, Default)]

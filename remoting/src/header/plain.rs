@@ -15,7 +15,7 @@ const INTEGER_DIGITS_MAX: u32 = 10;
 const QUOTE: usize = 1;
 
 /// Reads a header into a command that has the defaults. `None` means that the header is declined, and the command
-/// has no meaning.
+/// must not be used.
 pub(super) fn decode(header: &[u8], command: &mut RemotingCommand) -> Option<()> {
     let mut scan = Scan { rest: header };
     scan.take(b"{")?;
@@ -232,7 +232,7 @@ mod tests {
     );
 
     #[test]
-    fn what_java_go_and_we_write_is_not_declined() {
+    fn the_route_lookups_of_java_and_go_are_not_declined() {
         let go = r#"{"code":105,"language":"GO","version":317,"opaque":1,"flag":0,"remark":"","extFields":{"topic":"T"}}"#;
         for text in [LOOK_UP, go, "{}"] {
             let read = read(text.as_bytes()).expect(text);

@@ -138,7 +138,7 @@ pub const DEFAULT_TOPIC: &str = "TBW102";
 pub const RETRY_PREFIX: &str = "%RETRY%";
 /// A group's dead-letter topic has this prefix: it holds messages that the group could not consume.
 pub const DEAD_LETTER_PREFIX: &str = "%DLQ%";
-/// RocketMQ's tools read with this group. It always exists and is not kept: looking at messages changes nothing.
+/// RocketMQ's tools read with this group. It always exists, and no table lists it, so looking at messages changes nothing.
 pub const TOOLS_GROUP: &str = "TOOLS_CONSUMER";
 /// The maximum number of queues of a topic on one broker.
 pub const QUEUES_MAX: u32 = 65_535;

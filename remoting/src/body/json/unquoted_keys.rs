@@ -41,8 +41,8 @@ impl JsonSizes {
     }
 
     /// Bytes that are needed only while the text is read: for the copy with quoted keys, and for the
-    /// buffer in which serde_json replaces escapes. While that buffer grows there are three times the
-    /// bytes of the string, one of which is the result.
+    /// buffer in which serde_json replaces escapes. While that buffer grows, it needs twice the
+    /// string's size besides the result.
     pub(super) fn bytes_while_reading(&self, text: &[u8]) -> usize {
         self.copy_bytes(text) + 2 * self.escaped_bytes
     }

@@ -31,7 +31,7 @@ pub struct RegisterBody {
     pub topics: Table<String, TopicConfig>,
     /// The version of the broker's table of topics.
     pub data_version: DataVersion,
-    /// Filter servers. None keeps the known ones, and an empty list removes them.
+    /// Filter servers. `None` keeps the known ones, and an empty list removes them.
     pub filter_servers: Option<Vec<String>>,
     /// 5.x: topic → the static-topic queues that this broker owns.
     pub mapping_infos: Table<String, TopicQueueMappingInfo>,
