@@ -72,6 +72,10 @@ pub enum Unavailable {
     #[error("{0}")]
     #[strum(serialize = "leader-unreachable")]
     NotMember(String),
+    /// The replica that has forwarded a call has named no caller, because it has not applied the end of an upgrade yet.
+    #[error("the replica that was called does not know yet who may do this; retry")]
+    #[strum(serialize = "behind")]
+    CallerUnknown,
 }
 
 fn describe_leader(leader: &Option<NodeId>) -> String {

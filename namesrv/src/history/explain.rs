@@ -205,9 +205,11 @@ fn of_queues(
     findings
 }
 
-/// Why brokers that had the topic do not have it now, back to its last deletion.
+/// Why brokers that had the topic do not have it now, back to its last deletion in all clusters.
 fn of_former_brokers(tables: &RouteTables, topic: &str) -> Vec<Finding> {
     let (mut findings, mut explained) = (Vec::new(), BTreeSet::new());
+    // The deletions so far that were limited to one cluster.
+    let mut deletions = Vec::new();
     for event in newest_first(tables) {
         let is_removal = tables.removed_at(topic) == Some(event.index);
         let is_named = is_removal || event.names(topic);
@@ -215,13 +217,17 @@ fn of_former_brokers(tables: &RouteTables, topic: &str) -> Vec<Finding> {
             if tables.topic(topic).is_none() && findings.is_empty() {
                 findings.push(finding("deleted", None, "it was deleted".into(), Some(event)));
             }
-            break;
+            if event.summary.detail.is_empty() {
+                break;
+            }
+            deletions.push(&event.summary);
         }
         let is_former = |broker: &&str| tables.queue(topic, broker).is_none();
         let Some(broker) = event.broker().filter(is_former) else { continue };
         // An event that does not name all its topics may be the cause. Then no older event can be reported as the cause.
         let is_latest = (is_named || event.is_cut()) && explained.insert(broker);
-        if !(is_removal || is_latest && is_named) {
+        let is_deleted = deletions.iter().any(|deletion| deletion.may_concern(&event.summary));
+        if is_deleted || !(is_removal || is_latest && is_named) {
             continue;
         }
         let (cause, what) = match event.summary.action {

@@ -106,6 +106,20 @@ fn each_cause_is_named_with_its_change_also_after_a_snapshot() {
         scene.delete();
         scene.register("c", 1, &["T"])
     });
+    check(&["deleted - 5"], false, |scene| {
+        scene.register("b", 1, &["T"]);
+        scene.expire("b");
+        scene.ask(RouteCommand::DeleteTopic { topic: "T".into(), cluster: Some("C".into()) })
+    });
+    check(&["deleted - 5", "broker-expired b 4"], false, |scene| {
+        let key = BrokerKey { cluster: "Other".into(), ..master("b") };
+        scene.ask(RouteCommand::Register(Register {
+            key: key.clone(),
+            ..registration("b", 1, &["T"])
+        }));
+        scene.log(RouteCommand::Expire(Expire { key, epoch: 3, cause: ExpiryCause::Silent }));
+        scene.ask(RouteCommand::DeleteTopic { topic: "T".into(), cluster: Some("C".into()) })
+    });
     check(&["no-master a 4"], false, |scene| {
         let key = BrokerKey { id: 1, ..master("a") };
         let slave = Register { key, address: "a-1:1".into(), ..registration("a", 1, &[]) };

@@ -75,7 +75,10 @@ impl RouteTables {
             for (id, slot) in &row.addresses {
                 let mut owners = self.registrations_in(&slot.cluster, name);
                 if !owners.any(|live| live.key.id == *id && live.address == slot.address) {
-                    return Err(format!("nobody lives at {} of {name} {id}", slot.address));
+                    return Err(format!(
+                        "no registration has the address {} of {name} {id}",
+                        slot.address
+                    ));
                 }
             }
         }

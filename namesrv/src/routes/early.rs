@@ -29,7 +29,7 @@ pub struct EarlyTables {
 type ChangeOfTopic = dyn Fn(&mut RouteTables, &Name) + Send + Sync;
 
 impl EarlyTables {
-    /// `tables` have everything that the command does, except this change of topics.
+    /// `tables` contain all of the command's changes except those of topics, which `change` makes.
     pub(super) fn new(index: Index, mut tables: RouteTables, change: Box<ChangeOfTopic>) -> Self {
         // The list of changes is dropped, because nobody needs it here and each reader would copy it.
         tables.take_changes();

@@ -167,6 +167,13 @@ impl Summary {
         self.detail.starts_with(MASTER)
     }
 
+    /// Whether this deletion in one cluster may concern the broker of that event. It compares the `in CLUSTER` of their
+    /// details. An election's detail names no cluster, so it always counts.
+    pub(crate) fn may_concern(&self, event: &Self) -> bool {
+        let is_same_cluster = format!("{} ", event.detail).contains(&format!(" {} ", self.detail));
+        is_same_cluster || event.action == Action::MasterElected
+    }
+
     /// Whether it may have put a topic on this broker. The detail names only the first brokers.
     pub(crate) fn may_put_on(&self, broker: &str) -> bool {
         let is_listed = format!("; {}", self.detail).contains(&format!("; {broker}: "));

@@ -1,6 +1,6 @@
 //! The last changes of the tables: what was done, when, by whom, and to which topics.
 //!
-//! The history decides nothing, so no digest holds it. Each replica derives it from the log entries that it applies.
+//! No command's outcome depends on the history, so no digest holds it. Each replica derives it from the log entries that it applies.
 //! Snapshots carry it once the cluster's version allows that.
 
 use std::sync::Arc;

@@ -82,7 +82,7 @@ impl RouteTables {
 
     /// Forgets the changes of topics that brokers have not confirmed, and returns these topics. This is for tables that
     /// come from a backup. A restored cluster must not make these changes: since the backup such a topic may have been
-    /// deleted and made anew, and deleting it once more would destroy its messages.
+    /// deleted and created again, and deleting it once more would destroy its messages.
     pub fn forget_pending_topics(&mut self) -> Vec<String> {
         let rows = self.kv_namespace_rows(PENDING_TOPICS).into_iter().flatten();
         let topics: Vec<String> = rows.map(|(topic, _)| topic.to_string()).collect();

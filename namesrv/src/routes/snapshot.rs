@@ -178,7 +178,7 @@ impl RouteTables {
             Row::Drain { broker, drain } => self.drains.insert(broker, drain).is_some(),
             Row::Group { name, group } => self.groups.insert(name, group).is_some(),
         };
-        if is_second { Err("a row that was there already".into()) } else { Ok(()) }
+        if is_second { Err("a duplicate row".into()) } else { Ok(()) }
     }
 }
 

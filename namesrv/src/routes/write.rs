@@ -17,15 +17,15 @@ use super::row::{
 use super::tables::{NameIndex, RouteTables};
 
 impl RouteTables {
-    /// Removes the row `went` from the digest, and adds the row `came`. Either may be missing.
+    /// Removes the row `old` from the digest, and adds the row `new`. Either may be missing.
     pub(super) fn replace_in_digest<V>(
         &mut self,
-        went: Option<V>,
-        came: Option<V>,
+        old: Option<V>,
+        new: Option<V>,
         row: impl Fn(V) -> Row,
     ) {
-        self.remove_share(went.map_or(0, |value| row(value).share()));
-        self.add_share(came.map_or(0, |value| row(value).share()));
+        self.remove_share(old.map_or(0, |value| row(value).share()));
+        self.add_share(new.map_or(0, |value| row(value).share()));
     }
 
     pub(super) fn add_share(&mut self, share: u128) {

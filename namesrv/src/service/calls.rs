@@ -174,11 +174,8 @@ impl NameService {
             (None, need) if need.is_none() || matches!(request, Request::AddMember { .. }) => {
                 Ok(self.own_caller(request.name()))
             }
-            // The forwarding replica has named no caller: its tables do not show yet that the
-            // cluster's upgrade is finished.
             (None, _) if self.access.mode() == AccessMode::Enforced => {
-                let why = "the replica that was called does not know yet who may do this; retry";
-                Err(Unavailable::Refused(why.into()).into())
+                Err(Unavailable::CallerUnknown.into())
             }
             (None, _) => Ok(Caller {
                 identity: Identity::Anonymous,

@@ -67,6 +67,14 @@ fn refused_with(error: ServiceError, status: u16, words: &str) {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_call_without_a_caller_is_not_executed_under_enforcement_and_may_be_repeated() {
+    let pair = Pair::secured().await;
+    pair.set_mode(AccessMode::Enforced, true).await.expect("enforced");
+    let refused = pair.call(Request::Heartbeat(heartbeat(1))).await.expect_err("of nobody");
+    assert_eq!((refused.wire().status, refused.wire().reason), (503, "behind"));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_removed_credential_is_refused_by_the_leader_although_the_called_replica_lags() {
     let pair = Pair::secured().await;
     pair.set_mode(AccessMode::Enforced, false).await.expect("nobody would be refused");
