@@ -56,7 +56,7 @@ pub use registration::{
     Renewed, TopicChanged, TopicConfig, TopicSettings, WritePermission, is_address,
 };
 pub use route::{BrokerData, QueueData, Route, Routes};
-pub use todo::{PENDING_TOPICS, TopicPut, TopicTodo, TopicTodos};
+pub use todo::{OBSERVER_PREFIX, PENDING_TOPICS, TopicPut, TopicTodo, TopicTodos};
 
 use serde::{Deserialize, Deserializer, Serialize};
 

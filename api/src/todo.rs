@@ -9,6 +9,9 @@ use super::TopicConfig;
 
 /// The KV namespace. Only the name service writes it; everybody may read it.
 pub const PENDING_TOPICS: &str = "SIGNPOST_PENDING_TOPICS";
+/// The names of the brokers that `signpost chaos --observe` registers begin like this. Such a broker never comes back, so
+/// no deletion is kept for it while it is away.
+pub const OBSERVER_PREFIX: &str = "chaos-observe-";
 
 /// The changes of a topic that one broker still has to make. If both `delete` and `put` are set, it deletes first.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

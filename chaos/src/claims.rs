@@ -73,7 +73,7 @@ pub(crate) const CLAIMS: [Row; 14] = [
         "8",
         "nor late: under a steady leader a silent broker is soon gone, one whose port refuses at once",
         &["late", "dead_brokers"],
-        "silences and deaths of brokers that had to be gone by a later look",
+        "silent and dead brokers whose time was up at a later read",
     ),
     (
         "9",

@@ -154,6 +154,9 @@ pub enum Outcome {
     Unknown(String),
 }
 
+/// The reason of an unknown outcome if the answer lacks the headers that every answer must have.
+pub(crate) const WITHOUT_HEADERS: &str = "an answer without Signpost-Index or Signpost-Consistency";
+
 /// Why a call does not count as done.
 #[derive(Debug, Display)]
 pub enum Failure {

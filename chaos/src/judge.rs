@@ -100,7 +100,8 @@ pub fn judge(run: &Run) -> Judgement {
         removal_times.sort_unstable();
     }
     let (role_changes, large_bytes) = (&run.seen.role_changes, run.scenario.large_bytes);
-    results.add("calm", harmless::check(&run.faults, role_changes, operations, large_bytes));
+    let calm = harmless::check(&run.faults, role_changes, operations, large_bytes, run.struck.1);
+    results.add("calm", calm);
     if is_made("sends") {
         let sends = Vec::from_iter(operations.iter().filter_map(Entry::of_send));
         results.add("sends", checks::messages::kept(&sends, &run.stored));

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hyper::Method;
-use signpost_client::types::BrokerEntry;
+use signpost_client::types::{BrokerEntry, OBSERVER_PREFIX};
 use signpost_client::{BrokerIdentity, CallError, Client, Options, ReadMode};
 use signpost_local::http::{Answer, ReplicaDialer, Request};
 use signpost_local::{Error, retry};
@@ -35,6 +35,8 @@ const LEASE_TTL: Duration = Duration::from_secs(30);
 const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long removing the run's brokers, topics and keys may take.
 const CLEAN_TIMEOUT: Duration = Duration::from_secs(60);
+/// The same before the run, when there is usually nothing to remove.
+const FIRST_CLEAN_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a write may still arrive after it was given up.
 const LATE_WRITES: Duration = Duration::from_secs(2);
 
@@ -82,7 +84,7 @@ pub async fn observe(
 ) -> Result<Run, Error> {
     let dialer = request.dialer;
     let named = find(&request.urls, &dialer).await?;
-    let prefix = format!("chaos-observe-{:x}", request.seed);
+    let prefix = format!("{OBSERVER_PREFIX}{:x}", request.seed);
     // A run whose writes are all refused would judge nothing. So a key is deleted that does not exist.
     let deletion = Request::new(Method::DELETE, format!("/v1/kv/{prefix}/none"), None);
     for (node, address) in &named {
@@ -99,6 +101,9 @@ pub async fn observe(
     let mut run = Run::begin(scenario, request.seed);
     let clients = ClientSettings::new(&run.scenario, Arc::new(move || named.clone()), &prefix);
     let clients = ClientSettings { dialer, ..clients };
+    // The checks assume that the run's names are unused, but an earlier run with this seed may have been killed.
+    let doubt = |why| Violation::new("cleaning", why);
+    run.doubts.extend(clean(&clients, FIRST_CLEAN_TIMEOUT).await.err().map(doubt));
     let recorder = &clients.recorder;
     let (watch, looking) = Watch::start(&clients);
     let _ = live.send(watch.clone());
@@ -119,13 +124,13 @@ pub async fn observe(
     run.not_made = not_made();
     // The history is taken first, because cleaning is no part of it.
     run.evidence.operations = recorder.take();
-    run.doubts.extend(clean(&clients).await.err().map(|why| Violation::new("cleaning", why)));
+    sleep(LATE_WRITES).await;
+    run.doubts.extend(clean(&clients, CLEAN_TIMEOUT).await.err().map(doubt));
     Ok(run)
 }
 
 fn not_made() -> NotMade {
-    let replay =
-        "needs a replay of what the replicas applied, and their journals are not to be had";
+    let replay = "needs a replay of what the replicas applied, and their journals cannot be read from outside";
     [
         ("agreement", replay),
         ("answers", replay),
@@ -170,7 +175,8 @@ async fn find(urls: &[String], dialer: &ReplicaDialer) -> Result<Vec<Replica>, E
 }
 
 /// Removes everything that has the run's names. The error says what could not be removed.
-async fn clean(ClientSettings { http, dialer, names, .. }: &ClientSettings) -> Result<(), String> {
+async fn clean(clients: &ClientSettings, limit: Duration) -> Result<(), String> {
+    let ClientSettings { http, dialer, names, .. } = clients;
     let hosts = http().into_iter().map(|(_, host)| host);
     let client = Client::with_dialer(hosts, Options::default(), Arc::clone(&dialer.dial));
     let (client, prefix) = (client.map_err(|error| error.to_string())?, &names.prefix);
@@ -182,8 +188,7 @@ async fn clean(ClientSettings { http, dialer, names, .. }: &ClientSettings) -> R
             Err(why) => Err(format!("whether anything named {prefix} is left is not known: {why}")),
         }
     };
-    sleep(LATE_WRITES).await;
-    retry(CLEAN_TIMEOUT, LATE_WRITES, attempt).await
+    retry(limit, LATE_WRITES, attempt).await
 }
 
 /// Asks to remove everything that has the run's names, and returns what that was. The next call shows whether it is

@@ -164,6 +164,11 @@ async fn observed() -> Result<(), Failed> {
     }
     cluster.start_replicas().await?;
 
+    // An earlier run with this seed was killed.
+    let names = signpost_client::Client::new([cluster.namesrv()], Default::default())?;
+    for key in ["key-0-0", "key-0-1", "key-0-2"] {
+        names.put_kv("chaos-observe-1-kv", key, "left behind", None).await?;
+    }
     let urls = cluster.namesrv().split(',').map(str::to_owned).collect();
     let scenario = Scenario { duration_s: OBSERVED_S, ..Scenario::default() };
     let request = ObserveRequest { urls, dialer: Default::default(), scenario, seed: 1 };
@@ -181,7 +186,7 @@ async fn observed() -> Result<(), Failed> {
         }
     }
     let first = cluster.plan(1).expect("it was planned").http;
-    for path in ["/v1/brokers", "/v1/topics", "/v1/clusters"] {
+    for path in ["/v1/brokers", "/v1/topics", "/v1/clusters", "/v1/kv/SIGNPOST_PENDING_TOPICS"] {
         let body = http::get(first, path, Duration::from_secs(5)).await?.text();
         assert!(!body.contains("chaos-observe"), "{path} still has {body}");
     }

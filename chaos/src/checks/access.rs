@@ -3,7 +3,7 @@
 //! Both rules are judged twice. The log shows which entries had an effect, and in whose name. The clients' history shows
 //! whether an intruder's write took effect under any name, and whether a legitimate client was denied.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use signpost_namesrv::routes::command::{
     AccessChange, AccessMode, BrokerKey, Identity, Refusal, RouteCommand, RouteOutcome,
@@ -22,14 +22,17 @@ pub(super) fn check(truth: &Truth, operations: &[Operation], first_replicas: u64
     let writes: BTreeSet<String> = intruders().filter_map(|one| identity(one.write()?)).collect();
     // Nobody else uses the brokers that intruders try to register on port 9876.
     let brokers: BTreeSet<&BrokerKey> = intruders().filter_map(Operation::stock_broker).collect();
-    let is_of_intruder = |command: &RouteCommand| {
+    // Other writes, such as deletions, are not unique. They are recognized by the index that the intruder was told.
+    let done: BTreeMap<_, _> = intruders().filter_map(|one| one.index().zip(one.write())).collect();
+    let is_of_intruder = |index, command: &RouteCommand| {
         matches!(command, RouteCommand::Register(write) if brokers.contains(&write.key))
             || identity(command).is_some_and(|identity| writes.contains(&identity))
+            || done.get(&index) == Some(&command)
     };
     let mut mode = AccessMode::Open;
     for (index, entry) in truth.entries() {
         if mode == AccessMode::Enforced
-            && let Some(wrong) = wrong(entry, is_of_intruder(&entry.command))
+            && let Some(wrong) = wrong(entry, is_of_intruder(index, &entry.command))
         {
             let AppliedEntry { command, caller, outcome } = entry;
             let by = caller.as_ref().map(|caller| &caller.identity);
@@ -52,7 +55,7 @@ pub(super) fn check(truth: &Truth, operations: &[Operation], first_replicas: u64
     let others = others.filter(|one| judged_replicas.contains(&one.replica));
     for one in others.filter(|one| one.is_denied() && since.is_some_and(|since| since <= one.began))
     {
-        violations.push(format!("this client may do what it was refused:\n    {}", one.line()));
+        violations.push(format!("an authorized client was refused:\n    {}", one.line()));
     }
     let judged = intruders().filter(|one| one.is_denied()).count() as u64;
     Judged { violations, judged }

@@ -21,12 +21,14 @@ pub(crate) const READS_JUDGED_FROM_BYTES: u64 = 32 * 1024 * 1024;
 const RECOVERY: Duration = Duration::from_secs(3);
 
 /// Judges each of these faults, if no fault of another kind went on or had just ended: the leader must not be lost,
-/// no write may wait, and a large registration of `large_bytes` must not hold up reads.
+/// no write may wait, and a large registration of `large_bytes` must not hold up reads. The clients have
+/// written until `writes_end`.
 pub(crate) fn check(
     faults: &[FaultRecord],
     role_changes: &[RoleChange],
     operations: &[Operation],
     large_bytes: u64,
+    writes_end: Duration,
 ) -> Judged {
     let written = operations.iter().filter(|one| one.is_acknowledged_write());
     let mut written: Vec<Duration> = written.map(|one| one.ended).collect();
@@ -35,8 +37,8 @@ pub(crate) fn check(
     for record in faults.iter().filter(|record| record.kind.is_harmless()) {
         let Some(until) = record.ended else { continue };
         let from = record.began;
-        let mut harmful = faults.iter().filter(|other| !other.kind.is_harmless());
-        if harmful.any(|other| other.overlaps(from.saturating_sub(RECOVERY), until)) {
+        let harmful = faults.iter().filter(|other| !other.kind.is_harmless());
+        if harmful.clone().any(|other| other.overlaps(from.saturating_sub(RECOVERY), until)) {
             continue;
         }
         found.judged += 1;
@@ -52,7 +54,11 @@ pub(crate) fn check(
         if let Some(newer) = newer {
             complain(format!("replica {} came to term {}", newer.node, newer.term));
         }
-        let (gap, at) = longest_gap(&written, from, until);
+        // A gap may outlast a short fault. It counts until the next write, unless something else may have caused it.
+        let next_write = written.iter().copied().find(|at| *at >= until);
+        let next_harm = harmful.map(|other| other.began).filter(|at| *at >= until);
+        let gap_end = next_harm.chain(next_write).fold(writes_end, Duration::min).max(until);
+        let (gap, at) = longest_gap(&written, from, gap_end);
         let mut large = faults.iter().filter(|other| other.kind == FaultKind::LargeRegistration);
         let is_beside_large = large.any(|other| other.overlaps(at, at + gap));
         let more_s = if is_beside_large { (large_bytes / BYTES_PER_SECOND).max(1) } else { 0 };

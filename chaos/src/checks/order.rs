@@ -10,11 +10,22 @@ use std::time::Duration;
 use signpost_namesrv::routes::command::RouteCommand;
 use signpost_raft::machine::Index;
 
-use crate::history::{Call, Operation};
+use crate::history::{Call, Operation, Outcome, WITHOUT_HEADERS};
 
-/// Checks the order of indices against real time.
+/// Checks the order of indices against real time, and that answers have the headers by which it is judged.
 pub(super) fn check(operations: &[Operation]) -> Vec<String> {
-    let (moments, mut violations) = (Moments::new(operations), Vec::new());
+    let mislabelled = operations.iter().filter(|one| match &one.outcome {
+        Outcome::Answered(answer) => {
+            one.is_linearizable_read() && answer.linearizable == Some(false)
+        }
+        Outcome::Unknown(why) => why == WITHOUT_HEADERS,
+        Outcome::Refused(_) => false,
+    });
+    let wrong = |one: &Operation| {
+        format!("Signpost-Index or Signpost-Consistency is missing or wrong:\n    {}", one.line())
+    };
+    let (moments, mut violations) =
+        (Moments::new(operations), Vec::from_iter(mislabelled.map(wrong)));
     for (index, operation) in answered(operations, |one| one.began) {
         if let Some((earlier_index, earlier)) = moments.highest_before(operation.began)
             && !holds(operation, index, earlier_index)

@@ -94,8 +94,8 @@ async fn await_end(testbed: &Testbed, node: NodeId) -> Option<String> {
     None
 }
 
-/// Damages the files of a follower that is down. It must notice, say so and stop; then another one
-/// takes its place.
+/// Damages the files of a follower that is down. It either stops with a message or, if it never reads those bytes,
+/// goes on; the fault's note says which. Then another replica takes its place.
 pub(super) async fn damage(fault: &ActiveFault<'_>) -> Result<(), Error> {
     let (testbed, cluster, choice) = (fault.testbed, &fault.testbed.cluster, fault.planned.choice);
     members::refill(testbed).await?;

@@ -89,7 +89,7 @@ kinds! {
     NewAddresses in Addresses, Cluster, 100 .. 400;
     /// A replica's file system is full.
     DiskFull in Disk, Cluster, 800 .. 1500;
-    /// A stopped replica's files are damaged. It must stop with a clear message, and is replaced.
+    /// A stopped replica's files are damaged. It is started again, and then replaced.
     DiskDamaged in Disk, Members, 100 .. 300;
     /// A replica dies for ever, and another one takes its place.
     ReplaceDead in Members, Members, 100 .. 300;

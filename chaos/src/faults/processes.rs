@@ -106,12 +106,11 @@ async fn starve(fault: &ActiveFault<'_>, follower: NodeId) -> Result<(), Error> 
     let had = had.ok_or_else(|| Error::new(format!("replica {follower} is not to be seen")))?;
     testbed.cluster.kill(follower).await;
     let look = || async { purged(testbed).await.filter(|purged| *purged > had).ok_or(()) };
-    let what = match retry(STARVE_TIMEOUT, AGAIN, look).await {
-        Ok(purged) => format!("replica {follower} has {had}, the log begins above {purged}"),
-        Err(()) => "the log was not cut in time".to_owned(),
-    };
-    fault.lasts([follower], what).await;
-    testbed.cluster.start_replica(follower, None).await
+    let purged = retry(STARVE_TIMEOUT, AGAIN, look).await;
+    let what = |purged| format!("replica {follower} has {had}, the log begins above {purged}");
+    fault.lasts([follower], purged.map_or_default(what)).await;
+    testbed.cluster.start_replica(follower, None).await?;
+    purged.map(drop).map_err(|()| Error::new("the log was not cut in time"))
 }
 
 /// The index up to which the leader's log is gone.

@@ -10,7 +10,7 @@ use signpost_local::http::{Reply, Request};
 use signpost_namesrv::routes::command::{BrokerKey, QueueConfig, RouteCommand, Unregister};
 use signpost_raft::machine::Index;
 
-use crate::history::{Answer, Call, Outcome, Read, ReadTarget};
+use crate::history::{Answer, Call, Outcome, Read, ReadTarget, WITHOUT_HEADERS};
 
 /// The request of a call. `None` means that no client can make it over HTTP.
 pub fn of(call: &Call) -> Option<Request> {
@@ -125,8 +125,9 @@ pub fn outcome(call: &Call, reply: Reply) -> Outcome {
     match status {
         504 => Outcome::Unknown(format!("504 {}", json["detail"])),
         200 | 404 if status == 200 || absent => {
-            let Some(index) = reply.index() else {
-                return Outcome::Unknown("an answer without an index".into());
+            let Some((index, consistency)) = reply.index().zip(reply.header(headers::CONSISTENCY))
+            else {
+                return Outcome::Unknown(WITHOUT_HEADERS.into());
             };
             // A write's index is that of its own log entry, which is in the body.
             let written = matches!(call, Call::Write(_)).then(|| json["index"].as_u64()).flatten();
@@ -139,7 +140,7 @@ pub fn outcome(call: &Call, reply: Reply) -> Outcome {
                 epoch: json["epoch"].as_u64(),
                 lease_ttl_ms: json["leaseTtlMs"].as_u64(),
                 at_follower: reply.number(headers::LEADER) != reply.number(headers::NODE),
-                linearizable: reply.header(headers::CONSISTENCY).map(|mode| mode == "linearizable"),
+                linearizable: Some(consistency == "linearizable"),
                 cluster: reply.header(headers::CLUSTER).map(str::to_owned),
                 body: reply.body.to_vec(),
             })

@@ -150,7 +150,7 @@ impl ClientSession {
         self.call(replica, call, patience).await
     }
 
-    /// Makes the same write again and again, which the name service does once. Returns whether it was done in time.
+    /// Repeats a write until it is answered; the name service applies it only once. Returns whether it was done in time.
     /// `backoff` says for each attempt, from 1, how long it may take and how long the pause after it is.
     pub async fn insist(
         &mut self,

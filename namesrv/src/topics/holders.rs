@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use signpost_api::OBSERVER_PREFIX;
 use signpost_remoting::message::has_legal_characters;
 use tokio::time::Instant;
 
@@ -86,7 +87,8 @@ pub(crate) fn told_of_deletion(
     // An absent broker that only waits for an earlier deletion needs no second one.
     let waiting = pending.keys().filter(|name| !is_away(name) || pending[*name].put.is_some());
     names.extend(waiting.cloned());
-    let away = tables.gone_masters().filter(is_away).take(AWAY_MAX);
+    let away = tables.gone_masters().filter(|name| !name.starts_with(OBSERVER_PREFIX));
+    let away = away.filter(is_away).take(AWAY_MAX);
     // A stock broker refuses to delete a topic with illegal characters. No broker deletes the topic of its own name.
     let may_have_it = |name: &BrokerName| has_legal_characters(topic) && name != topic;
     let away = away.filter(|name| !names.is_empty() && !names.contains(*name) && may_have_it(name));

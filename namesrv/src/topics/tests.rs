@@ -308,13 +308,14 @@ async fn a_broker_that_checks_signatures_takes_the_key_for_brokers() {
 async fn who_was_away_deletes_it_on_return_and_registrations_by_hand_count_at_once() {
     let scene = Scene::on_loopback(|_| ());
     let (address, broker) = scene.start(Broker::default(), &["T"]).await;
-    for name in ["b", "by-hand"] {
+    for name in ["b", "by-hand", "chaos-observe-1-b"] {
         scene.register_at(name, address, &["T"]);
         scene.log.apply(unregistration(master(name)));
     }
     let changed = scene.change("T", TopicChange::Delete).await.expect("deleted");
     assert_eq!(changed.missing, [], "of those that are away nobody knows whether they come back");
     assert_eq!(asked(&broker), [deleted("T")]);
+    assert!(pending::of_topic(&scene.tables(), "T").keys().eq(["b", "by-hand"]));
     scene.register(registration("by-hand", 2, &["T"])).await.expect("registered");
     assert!(scene.is_routed("T"), "its address cannot be called: what is said of it counts");
     scene.register(registered("b", 2, address, &["T"])).await.expect("registered");

@@ -83,6 +83,14 @@ fn a_write_that_nobody_may_make_is_caught_by_its_caller() {
 fn an_intruders_write_under_another_name_is_caught_by_the_history() {
     let stolen = || vec![by(certified("operators"), put("k", "a"))];
     assert_eq!(found(stolen(), &[of_intruder(denied(put("k", "a")))]), (1, 1));
+    let deletion =
+        RouteCommand::DeleteKv { namespace: "n".into(), key: "k".into(), if_index: None };
+    let log =
+        || [put("k", "a"), deletion.clone()].map(|write| by(certified("operators"), write)).into();
+    for (index, violations) in [(8, 1), (7, 0)] {
+        let told = of_intruder(super::story::wrote(deletion.clone(), index, 0, 1));
+        assert_eq!(found(log(), &[told]), (violations, 0), "{index}");
+    }
     let RouteCommand::Register(mut write) = register("b", 1) else { unreachable!() };
     (write.claim, write.protocol) = (None, Protocol::Remoting);
     let stock = || vec![by(certified("operators"), RouteCommand::Register(write.clone()))];

@@ -18,19 +18,21 @@ fn writes(silent: std::ops::Range<u64>) -> Vec<Operation> {
 fn found(faults: &[FaultRecord], election: Option<u64>, operations: &[Operation]) -> (usize, u64) {
     let leads = |(at, term)| RoleChange { at: ms(at), node: 1, role: "leader".into(), term };
     let changes = [(0, 1), (5_500, 1)].into_iter().chain(election.map(|at| (at, 2))).map(leads);
-    let calm = check(faults, &Vec::from_iter(changes), operations, 32 << 20);
+    let calm = check(faults, &Vec::from_iter(changes), operations, 32 << 20, ms(15_000));
     (calm.violations.len(), calm.judged)
 }
 
 #[test]
 fn a_lost_leader_and_writes_that_wait_are_caught() {
     let large = |until| fault(FaultKind::LargeRegistration, 5_000, until);
+    let restart = |began| fault(FaultKind::BalancerRestart, began, began + 1_000);
     for (case, fault, election, silent, violations) in [
         ("all is steady", large(9_000), None, 0..0, 0),
         ("trouble comes later", large(9_000), Some(9_500), 9_000..12_000, 0),
         ("the leader is lost", large(9_000), Some(6_000), 0..0, 1),
         ("the fault fails too", FaultRecord { failed: true, ..large(9_000) }, Some(6_000), 0..0, 1),
-        ("writes wait", fault(FaultKind::BalancerRestart, 5_000, 9_000), None, 5_500..8_500, 1),
+        ("writes wait for longer than the fault lasts", restart(5_000), None, 5_500..8_500, 1),
+        ("the clients have stopped", restart(13_500), None, 14_000..19_000, 0),
         ("this size allows two more seconds", large(12_000), None, 5_500..8_500, 0),
         ("they wait longer than that", large(12_000), None, 5_500..9_500, 1),
     ] {
@@ -61,6 +63,8 @@ fn what_another_fault_may_have_done_is_not_judged() {
         let faults = [large.clone(), fault(FaultKind::KillLeader, began, ended)];
         assert_eq!(found(&faults, None, &writes(0..0)).1, judged, "{began}");
     }
+    let faults = [large.clone(), fault(FaultKind::KillLeader, 9_500, 9_900)];
+    assert_eq!(found(&faults, None, &writes(9_000..14_500)), (0, 1));
     let faults = [large, fault(FaultKind::BalancerRestart, 6_000, 6_500)];
     assert_eq!(found(&faults, None, &writes(0..0)), (0, 2));
 }

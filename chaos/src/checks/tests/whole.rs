@@ -8,7 +8,7 @@ use crate::checks::convergence::{Convergence, ReplicaState};
 use crate::checks::{Evidence, all};
 use crate::faults::kind::FaultKind;
 use crate::faults::record::FaultRecord;
-use crate::history::{Call, Operation, Read};
+use crate::history::{Answer, Call, Operation, Outcome, Read, WITHOUT_HEADERS};
 use crate::steady::Leadership;
 
 #[test]
@@ -52,6 +52,12 @@ fn each_broken_run_is_caught_by_its_checker() {
     let with = |operation: Operation| found(|run| run.operations.push(operation));
     // The stale read is caught both by its index and by its value.
     assert_eq!(with(read(None, 1, 60, 61)), ["order", "linearizable"]);
+    let mut fresh = read(Some(("c", 5)), 6, 60, 61);
+    let answer = Answer { linearizable: Some(false), ..fresh.answer().unwrap().clone() };
+    for outcome in [Outcome::Answered(answer), Outcome::Unknown(WITHOUT_HEADERS.into())] {
+        fresh.outcome = outcome;
+        assert_eq!(with(fresh.clone()), ["order"]);
+    }
     let old = || local(read(None, 1, 60, 61), Some(2));
     assert_eq!(with(old()), ["min_index"]);
     let waiting = Read { min_index: None, after: Some(2), ..old().read().unwrap().clone() };
