@@ -100,15 +100,24 @@ pub(super) async fn replicas_beside(
 
     let cluster = target.client()?;
     // Without a quorum the replicas would still answer stock clients, but no broker could register.
-    cluster.clusters(ReadMode::Linearizable).await?;
+    let id = cluster.clusters(ReadMode::Linearizable).await?.freshness.cluster;
     let members = cluster.cluster_status().await?.value.members;
     let addresses = members.into_iter().map(|member| member.remoting);
     let known = addresses.filter(|address| !address.is_empty());
     let replicas: Vec<_> =
         known.map(|at| NameServer::new(at, Side::Signpost, &client, target.timeout)).collect();
-    let peers = join_all(stock.iter().chain(&replicas).map(NameServer::peer)).await;
+    let (peers, settings) = tokio::join!(
+        join_all(stock.iter().chain(&replicas).map(NameServer::peer)),
+        join_all(stock.iter().map(NameServer::settings))
+    );
     let (of_stock, own) = peers.split_at(stock.len());
-    if let Some(at) = of_stock.iter().position(|peer| peer.is_some() && own.contains(peer)) {
+    // A replica that refuses strangers is recognized by its address, and one behind a proxy by its settings.
+    let own_line = format!("signpostCluster={}", id.unwrap_or_default());
+    let is_own = |(peer, settings): (&Option<_>, Result<String, _>)| {
+        peer.is_some() && own.contains(peer)
+            || settings.is_ok_and(|text| text.lines().any(|line| line == own_line))
+    };
+    if let Some(at) = of_stock.iter().zip(settings).position(is_own) {
         return Err(Failure::usage(format!(
             "--{option} {}: this is one of Signpost's own replicas; name only the stock name servers",
             stock[at].address

@@ -28,7 +28,7 @@ use crate::failure::Failure;
 use crate::output::Format;
 use crate::text::printable;
 
-/// The most letters that are shown of a name or a value.
+/// The most characters that are shown of a name or a value.
 const LETTERS_MAX: usize = 300;
 
 /// Moves an installation from stock name servers to Signpost, and back

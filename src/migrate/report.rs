@@ -138,7 +138,7 @@ impl Report {
             steps.push(
                 "Wait 30 s, in which all brokers register again. If routes still differ, repeat on both sides what was done on one only: \
                  `mqadmin deleteTopic`, `wipeWritePerm`, or `deleteKvConfig` for an order configuration. After an `addWritePerm`, restart \
-                 that broker. If a topic was taken off one broker only, do not delete it: stop that master and its slaves, then start them. \
+                 that broker. If a topic was deleted on a single broker, do not delete it: stop that master and its slaves, then start them. \
                  End the drains that `signpost drain` lists. Stop Signpost's own brokers once their messages are consumed."
                     .to_owned(),
             );

@@ -143,7 +143,12 @@ async fn clients_may_move_when_nothing_is_missing_and_back_when_nothing_is_missi
 #[tokio::test]
 async fn wrong_addresses_are_named() {
     let cluster = Cluster::start(Settings { replicas: 1, ..settings() }).await;
-    let own = cluster.remoting(1);
+    let (own, client) = (cluster.remoting(1), client());
+    let (proxy, _port) = answer_with(move |_, asked| {
+        let client = client.clone();
+        Reply::later(async move { client.invoke(&own.to_string(), asked, PATIENCE).await.unwrap() })
+    })
+    .await;
     for (words, code, said) in [
         ("check".to_owned(), 64, "either --from"),
         (format!("check --from {own} --to {own}"), 64, "either --from"),
@@ -151,6 +156,7 @@ async fn wrong_addresses_are_named() {
         ("check --to ;".to_owned(), 64, "--to names no name server"),
         (format!("check --from localhost:{}", own.port()), 64, "Signpost's own replicas"),
         (format!("kv-back --to {own}"), 64, "Signpost's own replicas"),
+        (format!("check --from {proxy}"), 64, "Signpost's own replicas"),
         ("kv-back".to_owned(), 64, "either --to"),
     ] {
         cluster.migrate(&words).await.exits(code, &[said]);
@@ -197,6 +203,12 @@ async fn check(cluster: &Cluster, script: Script) -> (i32, Value, usize) {
         let before = counted.fetch_add(usize::from(is_route), Ordering::Relaxed);
         if let Some(answer) = script(&asked, before) {
             return Reply::Now(answer);
+        }
+        // The replica's settings would give it away.
+        if asked.code == request::GET_NAMESRV_CONFIG {
+            return Reply::Now(
+                RemotingCommand::response(response::SUCCESS).with_body("clusterTest=false"),
+            );
         }
         let (client, replica) = (client.clone(), replica.clone());
         Reply::later(async move { client.invoke(&replica, asked, PATIENCE).await.unwrap() })

@@ -152,6 +152,7 @@ pub(super) fn update_config(_: Admitted<'_>) -> Handled {
 pub(super) fn config(shared: &Arc<Shared>, _: RemotingCommand) -> Handled {
     let (service, remoting) = (&shared.service.config, &shared.config);
     let port = remoting.advertise.as_deref().and_then(|address| address.rsplit_once(':'));
+    let cluster = shared.service.rounds.freshness(0).cluster;
     let properties = BTreeMap::from([
         ("brokerExpiredTimeoutMillis", service.timings.lease_ttl.as_millis().to_string()),
         ("clusterTest", false.to_string()),
@@ -161,6 +162,8 @@ pub(super) fn config(shared: &Arc<Shared>, _: RemotingCommand) -> Handled {
         ("orderMessageEnable", service.order_message_enable.to_string()),
         ("returnOrderTopicConfigToBroker", remoting.return_order_conf.to_string()),
         ("scanNotActiveBrokerInterval", service.timings.scan_interval.as_millis().to_string()),
+        // `signpost migrate` uses this to recognize a replica of its own cluster behind a proxy.
+        ("signpostCluster", cluster.map_or_default(|id| id.to_string())),
         ("signpostVersion", env!("CARGO_PKG_VERSION").to_owned()),
         ("supportActingMaster", remoting.support_acting_master.to_string()),
     ]);
