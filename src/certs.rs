@@ -252,7 +252,7 @@ pub(crate) fn own_name(name: &str, kind: &str) -> Result<String, Failure> {
     };
     if !name.split('.').all(is_label) {
         return Err(Failure::usage(format!(
-            "{name:?} cannot stand in a certificate: expected letters, digits and any of - _ ."
+            "{name:?} is not valid in a certificate: expected letters, digits and any of - _ ."
         )));
     }
     // Names in certificates are compared in lower case.
@@ -262,9 +262,16 @@ pub(crate) fn own_name(name: &str, kind: &str) -> Result<String, Failure> {
 /// Whether this may be the name or address of a host. Names that identify an owner are refused, because otherwise
 /// a broker could pass for a replica.
 fn is_host(host: &str) -> bool {
-    let is_name = host.bytes().all(|b| b.is_ascii_alphanumeric() || b"-._*".contains(&b));
+    let is_label = |part: &str| {
+        let is_plain = part.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_".contains(&b));
+        is_plain && !part.is_empty() && part.trim_matches('-') == part
+    };
+    let mut labels = host.trim_prefix("*.").trim_suffix('.').split('.');
+    // A name that ends in a number is a mistyped IP address.
+    let is_name = labels.clone().all(is_label)
+        && labels.next_back().is_some_and(|last| !last.bytes().all(|b| b.is_ascii_digit()));
     let is_own = host.to_ascii_lowercase().trim_end_matches('.').ends_with(OWN_DOMAIN);
-    host.parse::<std::net::IpAddr>().is_ok() || (!host.is_empty() && is_name && !is_own)
+    host.parse::<std::net::IpAddr>().is_ok() || (is_name && !is_own)
 }
 
 fn for_people(made: &MadeFiles) -> String {

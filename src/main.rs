@@ -89,12 +89,12 @@ fn main() -> ExitCode {
             return ExitCode::from(USAGE);
         }
     };
-    let ended = run(settings.cli, &settings.conflicts);
+    let ended = run(settings.cli, &settings.warnings);
     logging::end(ended.as_ref().err());
     ExitCode::from(ended.unwrap_or_else(|failure| failure.code))
 }
 
-fn run(cli: Cli, conflicts: &[String]) -> Result<u8, Failure> {
+fn run(cli: Cli, warnings: &[String]) -> Result<u8, Failure> {
     logging::start(&cli).map_err(Failure::usage)?;
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     if let Command::Namesrv(options) = &cli.command
@@ -103,8 +103,8 @@ fn run(cli: Cli, conflicts: &[String]) -> Result<u8, Failure> {
         builder.worker_threads(threads.into());
     }
     let runtime = builder.thread_keep_alive(IDLE_THREAD_LIFE).enable_all().build()?;
-    for doubt in settings::doubtful_variables(std::env::vars_os()).iter().chain(conflicts) {
-        tracing::warn!("{doubt}");
+    for warning in settings::doubtful_variables(std::env::vars_os()).iter().chain(warnings) {
+        tracing::warn!("{warning}");
     }
     // `produce` may still be reading a pipe, which cannot be cancelled.
     let reads_input = matches!(cli.command, Command::Produce(_));

@@ -39,8 +39,21 @@ pub(crate) fn streamed<T: Serialize + ?Sized>(
 ) -> io::Result<bool> {
     match format {
         Format::Table => write(&plain_lines(&for_people())),
-        Format::Json => write(&(serde_json::to_string(value)? + "\n")),
+        Format::Json => write(&json_line(value)?),
     }
+}
+
+/// serde_json escapes only the control characters below U+0020. Terminals obey those from U+007F to U+009F, too.
+fn json_line<T: Serialize + ?Sized>(value: &T) -> io::Result<String> {
+    let json = serde_json::to_string(value)?;
+    let mut line = String::with_capacity(json.len() + 1);
+    for character in json.chars() {
+        match character {
+            '\u{7f}'..='\u{9f}' => line += &format!("\\u{:04x}", u32::from(character)),
+            _ => line.push(character),
+        }
+    }
+    Ok(line + "\n")
 }
 
 /// Prints that a change was made, and at which index.
@@ -73,7 +86,8 @@ pub(crate) fn complain(line: impl fmt::Display) {
     let _ = io::stderr().write_all(plain_lines(&format!("{line}\n")).as_bytes());
 }
 
-fn plain_lines(text: &str) -> String {
+/// The text with all control characters escaped, except the ends of lines.
+pub(crate) fn plain_lines(text: &str) -> String {
     escaped(text, |letter| letter.is_control() && letter != '\n')
 }
 
@@ -118,6 +132,11 @@ impl<const N: usize> fmt::Display for Table<N> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn json_has_no_control_characters() {
+        assert_eq!(json_line("\u{1b}\u{9b}é").expect("a string"), "\"\\u001b\\u009bé\"\n");
+    }
 
     #[test]
     fn columns_are_aligned_and_lines_end_with_their_last_letter() {

@@ -3,6 +3,7 @@
 
 use std::fs::{File, OpenOptions, TryLockError, read_to_string};
 use std::io::{self, Write as _};
+use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::time::Duration;
 
@@ -14,6 +15,8 @@ use crate::failure::{Failure, about_option};
 
 /// How often `stop_holder` checks whether the process has ended.
 const LOOK_INTERVAL: Duration = Duration::from_millis(20);
+/// A longer file is no pid file.
+const PID_BYTES_MAX: usize = 16;
 
 /// Writes this process's id into the file, which is locked until it is dropped.
 pub(crate) fn take(path: &Path) -> Result<File, Failure> {
@@ -25,10 +28,18 @@ pub(crate) fn take(path: &Path) -> Result<File, Failure> {
 
 /// Like [`take`]. `None` means that another process has the file.
 pub(crate) fn take_if_free(path: &Path) -> io::Result<Option<File>> {
-    let mut file = OpenOptions::new().write(true).create(true).truncate(false).open(path)?;
+    let mut file =
+        OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path)?;
     match file.try_lock() {
         Err(TryLockError::WouldBlock) => return Ok(None),
         locked => locked?,
+    }
+    // After a power cut the file may hold NUL bytes.
+    let is_of_pid = |byte: &u8| byte.is_ascii_digit() || byte.is_ascii_whitespace() || *byte == 0;
+    let mut former = [0; PID_BYTES_MAX + 1];
+    if file.read_at(&mut former, 0)? > PID_BYTES_MAX || !former.iter().all(is_of_pid) {
+        let why = "this file holds something other than a process id, and is left as it is: name another one";
+        return Err(io::Error::other(why));
     }
     file.set_len(0)?;
     writeln!(file, "{}", std::process::id())?;
@@ -83,5 +94,10 @@ mod tests {
         drop(taken);
         assert_eq!(holder(&path).expect("read"), None, "its id may be another process's by now");
         take(&path).expect("free again");
+        for other in ["node-id = 1\n", &"7".repeat(64)] {
+            std::fs::write(&path, other).expect("written");
+            take(&path).expect_err("it is another file");
+            assert_eq!(read_to_string(&path).expect("read"), other);
+        }
     }
 }

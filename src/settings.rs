@@ -23,6 +23,7 @@ use crate::logging::LogFormat;
 
 mod environment;
 mod file;
+mod mistakes;
 mod refused;
 
 pub(crate) use self::environment::doubtful_variables;
@@ -41,8 +42,8 @@ pub(crate) struct Settings {
     pub(crate) cli: Cli,
     /// The effective value and the source of each option of this command, and of each global option.
     pub(crate) values: Vec<OptionValue>,
-    /// A warning for each pair of conflicting options in the file. It is no error, because the first release ran such files.
-    pub(crate) conflicts: Vec<String>,
+    /// What is probably a mistake, such as conflicting options in the file. It is no error, because the first release ran with it.
+    pub(crate) warnings: Vec<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -74,6 +75,9 @@ pub(crate) fn read_without(
     args: &[OsString],
     left_out: &BTreeSet<String>,
 ) -> Result<Settings, Refused> {
+    if let Some(why) = mistakes::pem_as_argument(args) {
+        return Err(vec![why].into());
+    }
     let mut attempt = Attempt::new(args)?;
     attempt.refused.extend(left_out.iter().cloned());
     if attempt.command_path.first().is_some_and(|run| run == CONFIG_COMMAND) {
@@ -214,6 +218,10 @@ impl Attempt {
             };
             values.push(OptionValue { option: option.to_owned(), value: raw.join(","), from });
         }
+        let secrets: Vec<String> = values.iter().filter_map(mistakes::content_for_name).collect();
+        if !secrets.is_empty() {
+            return Err(secrets.into());
+        }
         // A tag that is set for `produce` must not make `consume --group` skip the group's other messages.
         let tag = values.iter().find(|of| of.option == "tag" && of.value != "*");
         let has_tag = tag.is_some_and(|tag| tag.from != Source::CommandLine);
@@ -229,11 +237,8 @@ impl Attempt {
             let (a, b) = (file_sets(a)?, file_sets(b)?);
             Some(in_file(self.file.as_ref()?, &format!("{a} conflicts with {b}; remove one")))
         });
-        Ok(Settings {
-            cli: Cli::from_arg_matches(matches)?,
-            conflicts: conflicts.collect(),
-            values,
-        })
+        let warnings = conflicts.chain(values.iter().filter_map(mistakes::unexpanded_home));
+        Ok(Settings { cli: Cli::from_arg_matches(matches)?, warnings: warnings.collect(), values })
     }
 }
 

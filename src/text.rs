@@ -59,7 +59,7 @@ fn decode(bytes: &[u8]) -> Result<String, String> {
     if encoding == Encoding::Utf8 {
         return std::str::from_utf8(bytes).map(str::to_owned).map_err(|error| {
             let line = 1 + bytes[..error.valid_up_to()].iter().filter(|b| **b == b'\n').count();
-            format!("line {line} has a letter that is not in UTF-8: save the file as UTF-8")
+            format!("line {line} has a character that is not in UTF-8: save the file as UTF-8")
         });
     }
     let (pairs, rest) = bytes.as_chunks::<2>();
@@ -70,7 +70,7 @@ fn decode(bytes: &[u8]) -> Result<String, String> {
     }
 }
 
-/// The text with an escape sequence for each of the letters that are unsafe to show.
+/// The text with an escape sequence for each of the characters that are unsafe to show.
 pub(crate) fn escaped(text: &str, is_unsafe: impl Fn(char) -> bool) -> String {
     let mut shown = String::with_capacity(text.len() + 1);
     for letter in text.chars() {

@@ -259,7 +259,7 @@ impl BrokerConfig {
         let least = self.message_size_max + MESSAGE_OVERHEAD_BYTES;
         if !(least..=SEGMENT_MAX_BYTES).contains(&self.segment_size) {
             let problem = format!(
-                "must be from {least} (message-size-max and what belongs to it) to \
+                "must be from {least} (message-size-max plus a record's overhead) to \
                  {SEGMENT_MAX_BYTES} (1 GiB)"
             );
             return error("segment-size", problem);
@@ -291,8 +291,11 @@ impl BrokerConfig {
         if !(0.0..=1.0).contains(&self.disk_clean_above)
             || !(self.disk_clean_above..=1.0).contains(&self.disk_refuse_above)
         {
-            let problem = "must be from 0 to 1, and `disk-refuse-above` from there to 1";
-            return error("disk-clean-above", problem.into());
+            let (clean, refuse) = (self.disk_clean_above, self.disk_refuse_above);
+            let problem = format!(
+                "({clean}) must be at most `disk-refuse-above` ({refuse}), and both must be from 0 to 1"
+            );
+            return error("disk-clean-above", problem);
         }
         Ok(())
     }

@@ -1,6 +1,7 @@
 //! Opens a replica of a machine on its disk, and starts its tasks.
 
 use std::io;
+use std::path::Path;
 use std::sync::{Arc, OnceLock};
 
 use futures_util::future::BoxFuture;
@@ -90,7 +91,11 @@ impl<M: Machine> Replica<M> {
         let disk_id = planted::disk_id(config.fresh_disk_id, config.node_id);
         let store = Store::open(disk, disk_id).await?;
         check_owner(&config, &store.identity.get()).map_err(OpenError::Config)?;
-        let journal = config.journal.as_deref().map(Journal::open).transpose()?.flatten();
+        let open = |path: &Path| {
+            let wrong = |error| OpenError::Config(format!("journal: {}: {error}", path.display()));
+            Journal::open(path).map_err(wrong)
+        };
+        let journal = config.journal.as_deref().map(open).transpose()?.flatten();
         let classify = machine.classifier();
         let machine =
             MachineStore::new(PlantedMachine::new(machine), store.snapshots.clone(), journal);

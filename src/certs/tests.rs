@@ -86,6 +86,9 @@ fn a_certificate_says_what_its_owner_is_and_no_host_can_claim_that() {
     for host in ["", "ns1:7876", "http://ns1", "1.replica.signpost", "2.Replica.Signpost."] {
         assert!(!is_host(host), "{host}");
     }
+    for host in ["10.0.0.256", "a..b", "-a", "a*b", "."] {
+        assert!(!is_host(host), "{host}");
+    }
 }
 
 #[test]

@@ -110,12 +110,17 @@ pub(crate) async fn run(
         Some(Service::Broker) => vec!["broker"],
         None => settings::services_in(file).map_err(Failure::usage)?,
     };
-    let mut verdicts = Vec::new();
+    let (mut verdicts, is_shared) = (Vec::new(), services.len() > 1);
     for service in services {
         let mut args = ["signpost", service, "--config"].map(OsString::from).to_vec();
         args.push(file.into());
         args.extend(check.options.iter().cloned());
-        verdicts.push(judge(service, args).await);
+        let mut verdict = judge(service, args).await;
+        if !verdict.ok && is_shared && !check.options.is_empty() {
+            let advice = "the options after -- were given to each service of the file; choose one with --service";
+            verdict.warnings.push(advice.to_owned());
+        }
+        verdicts.push(verdict);
     }
     let ok = verdicts.iter().all(|verdict| verdict.ok);
     let report = CheckReport { ok, file: file.display().to_string(), services: verdicts };
@@ -126,12 +131,16 @@ pub(crate) async fn run(
 /// Reads options as the service would, and again without those that were refused, until nothing more
 /// is found.
 async fn judge(service: &'static str, mut args: Vec<OsString>) -> Verdict {
-    let mut found = Verdict { service, ..Verdict::default() };
+    let warnings = settings::doubtful_variables(std::env::vars_os());
+    let mut found = Verdict { service, warnings, ..Verdict::default() };
     let (mut refused, mut options) = (BTreeSet::new(), None);
     loop {
         match settings::read_without(&args, &refused) {
-            Ok(Settings { mut cli, values, .. }) => {
-                options.get_or_insert_with(|| values.clone());
+            Ok(Settings { mut cli, values, warnings }) => {
+                if options.is_none() {
+                    options = Some(values.clone());
+                    found.warnings.extend(warnings);
+                }
                 let Some(problem) = problem_of(&mut cli.command, &mut found).await else {
                     surroundings::look(&mut cli.command, &mut found).await;
                     break;
@@ -193,11 +202,15 @@ async fn problem_of(command: &mut Command, found: &mut Verdict) -> Option<String
                 if !found.warnings.contains(&why.message) {
                     found.warnings.push(why.message.clone());
                 }
-                options.config.advertise = Some(options.config.listen.clone());
+                // Any host will do: only the other options are still to be checked.
+                options.config.advertise = Some("localhost:0".to_owned());
                 config = serve::broker::prepare(options).await;
                 options.config.advertise = None;
+            } else {
+                found
+                    .warnings
+                    .extend(config.iter().filter_map(serve::broker::Prepared::wrong_host));
             }
-            found.warnings.extend(config.iter().filter_map(serve::broker::Prepared::wrong_host));
             config.err().map(|why| why.message)
         }
         _ => None,

@@ -10,25 +10,33 @@ use rustix::fs::{Access, access};
 use super::Verdict;
 use crate::cli::Command;
 use crate::lookup;
-use crate::serve::namesrv::{self, HTTP_PORT, REMOTING_PORT};
+use crate::serve::namesrv::{self, HTTP_PORT, RAFT_DIR, REMOTING_PORT};
 use crate::serve::{broker, ip_versions, replica_config};
 use crate::units::{exact_duration, host_of, is_every_address, is_loopback, port_of};
 
 /// Adds to the verdict what it finds for this service.
 pub(super) async fn look(command: &mut Command, found: &mut Verdict) {
-    let data_dir = match command {
+    let (data_dir, pid_file, journal) = match command {
         Command::Namesrv(options) => {
             of_replica(options, found).await;
-            &options.data_dir
+            (&options.data_dir, &options.process.pid_file, &options.journal)
         }
         Command::Broker(options) => {
             of_broker(options, found).await;
-            &options.config.data_dir
+            (&options.config.data_dir, &options.process.pid_file, &None)
         }
         _ => return,
     };
     if !found.is_open("data-dir") {
         found.warnings.extend(unwritable(data_dir).map(|why| format!("data-dir: {why}")));
+    }
+    for (option, file) in [("pid-file", pid_file), ("journal", journal)] {
+        // A replica makes its data directory before it opens the journal.
+        let is_made =
+            |dir: &Path| dir.is_empty() || option == "journal" && data_dir.starts_with(dir);
+        let dir = file.as_deref().and_then(Path::parent);
+        let missing = dir.filter(|dir| !dir.is_dir() && !is_made(dir)).map(Path::display);
+        found.warnings.extend(missing.map(|dir| format!("{option}: there is no directory {dir}")));
     }
 }
 
@@ -48,6 +56,11 @@ async fn of_replica(options: &mut namesrv::NamesrvArgs, found: &mut Verdict) {
                 "peers: the others call replica {id} at port {told}, and peer-addr listens on {own}"
             ));
         }
+    }
+    let is_listed = options.peers.iter().any(|peer| !is_known || peer.id == options.node_id);
+    if !is_listed && !options.join && !options.data_dir.join(RAFT_DIR).exists() {
+        let why = "peers: this replica has no entry, so it starts only if it has data already, or with --join";
+        found.warnings.push(why.to_owned());
     }
     found.warnings.extend(replica_config::missing_secrets_key(options));
     let (mut listeners, own) = (replica_config::listeners(options), options.node_id);
@@ -107,9 +120,6 @@ async fn of_broker(options: &broker::BrokerArgs, found: &mut Verdict) {
     listens.extend(for_slaves.as_ref().map(|at| ("stock-slaves", at)));
     listens.extend(config.metrics_listen.as_ref().map(|at| ("metrics-listen", at)));
     check_ports(&listens, found);
-    if let Some(all) = config.advertise.as_ref().filter(|at| is_every_address(host_of(at))) {
-        found.problems.push(format!("advertise: {all} is no address that clients can dial"));
-    }
     let advertised = config.advertise.as_ref().unwrap_or(&config.listen);
     if is_loopback(host_of(advertised)) && !replicas.iter().all(|to| is_loopback(host_of(to))) {
         found.warnings.push(format!("advertise: only this machine can reach {advertised}"));

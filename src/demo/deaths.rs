@@ -149,11 +149,12 @@ impl Story<'_> {
             "a killed broker is gone everywhere, within its lease and two scans at the latest",
             last <= limit && told.is_some_and(|after| after <= limit),
             format!(
-                "{} at the last replica, {} at the producer; lease {}, scan {}",
+                "{} at the last replica, {} at the producer; lease {}, scan {}, and {} more for a busy machine",
                 readable_duration(last),
                 told.map_or("never".to_owned(), readable_duration),
                 exact_duration(ttl),
-                exact_duration(scan)
+                exact_duration(scan),
+                exact_duration(EXPIRY_SLACK)
             ),
         );
         self.verdict.add("sends go on while a broker dies", tally.is_clean(), tally.figures());

@@ -52,7 +52,9 @@ pub(super) fn differences(
         }
         (old, Some((term, id))) if old != Some((term, id)) => {
             let pause = without_leader
-                .map(|pause| format!(", {} after the former was missed", readable_duration(pause)))
+                .map(|pause| {
+                    format!(", {} after the old leader stopped answering", readable_duration(pause))
+                })
                 .unwrap_or_default();
             events.push(format!("replica {id} leads, in term {term}{pause}"));
         }
@@ -129,7 +131,10 @@ mod tests {
         assert!(told.contains("an election is due"), "{told}");
         let healed = Picture { leader: Some((3, 2)), ..dead.clone() };
         let told = differences(&dead, &healed, Some(Duration::from_millis(310)));
-        assert_eq!(told, ["replica 2 leads, in term 3, 310 ms after the former was missed"]);
+        assert_eq!(
+            told,
+            ["replica 2 leads, in term 3, 310 ms after the old leader stopped answering"]
+        );
         let mut back = healed.clone();
         back.answers.insert(1, true);
         assert_eq!(differences(&healed, &back, None), ["replica 1 answers again"]);

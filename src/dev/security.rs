@@ -24,6 +24,9 @@ use crate::secrets::SECRETS_KEY_FILE;
 
 /// The host names in the certificate of every replica and broker.
 const HOSTS: [&str; 2] = ["127.0.0.1", "localhost"];
+/// The first line of the configuration file that this command writes.
+const CONFIG_HEADER: &str =
+    "# With these options commands reach the cluster of `signpost dev --secure` as its operator.\n";
 /// The credential of whoever operates the cluster.
 const OPERATOR: &str = "operator";
 
@@ -70,6 +73,14 @@ impl SecurityFiles {
 
     /// Makes the files that are not there yet. Returns a client of the replicas that shows the operator's certificate.
     pub(super) fn make(&self, replicas: &[String]) -> Result<Client, Failure> {
+        // A crash may have left only the beginning of the file.
+        let is_own = |text: &[u8]| text.iter().zip(CONFIG_HEADER.as_bytes()).all(|(a, b)| a == b);
+        if fs::read(&self.config).is_ok_and(|text| !is_own(&text)) {
+            return Err(Failure::usage(format!(
+                "{} was not written by this command, and would be replaced: move it, or choose another --data-dir",
+                self.config.display()
+            )));
+        }
         if !self.exist() {
             make_files(&CertsAction::Init { dir: self.authority.clone() })?;
         }
@@ -142,10 +153,8 @@ fn config_text(namesrv: &str, tls_dir: &Path) -> String {
     // A string in JSON is one in TOML, too.
     let quoted = |text: &str| Value::from(text).to_string();
     let (namesrv, tls_dir) = (quoted(namesrv), quoted(&tls_dir.display().to_string()));
-    let mut text = String::from(
-        "# With these options commands reach the cluster of `signpost dev --secure` as its operator.\n\
-         # Name this file in --config, or in the environment variable SIGNPOST_CONFIG.\n",
-    );
+    let mut text = CONFIG_HEADER.to_owned()
+        + "# Name this file in --config, or in the environment variable SIGNPOST_CONFIG.\n";
     for command in tables_of(&Cli::command()) {
         text += &format!("\n[{command}]\nnamesrv = {namesrv}\ntls-dir = {tls_dir}\n");
     }
@@ -166,6 +175,9 @@ mod tests {
         // A start that could write no file has left its directories.
         fs::create_dir_all(files.of_replica(3)).expect("made");
         assert!(!files.exist());
+        fs::write(&files.config, "node-id = 1").expect("written");
+        assert!(files.make(&[]).is_err_and(|why| why.message.contains("would be replaced")));
+        fs::write(&files.config, "").expect("written");
         for _start in 0..2 {
             files
                 .make(&[8876, 8886].map(|port| format!("https://127.0.0.1:{port}")))

@@ -93,7 +93,11 @@ pub(crate) async fn run(options: &BrokerArgs) -> Result<u8, Failure> {
     });
     let started = Broker::start_with(config, names, security).await;
     let mut broker = started.map_err(|error| match error {
-        StartError::Config(_) | StartError::Namesrv(_) => Failure::usage(error),
+        StartError::Config(_)
+        | StartError::Namesrv(_)
+        | StartError::DataDir(DataDirError::OtherBroker { .. } | DataDirError::Member { .. }) => {
+            Failure::usage(error)
+        }
         StartError::Store(StoreError::Damaged { .. } | StoreError::OtherLog { .. }) => {
             Failure::cannot_go_on(error)
         }
@@ -140,6 +144,10 @@ pub(crate) async fn prepare(options: &BrokerArgs) -> Result<Prepared, Failure> {
     names.set_token(options.access.token().map_err(Failure::usage)?);
     let BrokerConfig { listen, advertise, .. } = &options.config;
     let advertised = match advertise {
+        Some(all) if is_every_address(host_of(all)) => {
+            let why = format!("advertise: {all} is no address that clients can dial");
+            return Err(Failure::usage(why));
+        }
         Some(address) => address.clone(),
         None if is_every_address(host_of(listen)) => {
             let is_ipv4 = ip_of(host_of(listen)).is_some_and(|ip| ip.is_ipv4());

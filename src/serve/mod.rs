@@ -33,7 +33,7 @@ use tokio::task::JoinSet;
 pub(crate) struct ServiceProcess {
     /// Write the process id to this file, and keep the file locked while the process runs
     #[arg(long, value_name = "FILE")]
-    pid_file: Option<PathBuf>,
+    pub(crate) pid_file: Option<PathBuf>,
     /// Stop when stdin ends: for a parent that wants no orphans
     #[arg(long, hide = true)]
     exit_on_stdin_close: bool,

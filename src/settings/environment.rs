@@ -5,6 +5,7 @@ use std::ffi::OsString;
 
 use clap::{Arg, Command, CommandFactory as _};
 
+use super::mistakes::looks_secret;
 use crate::cli::Cli;
 
 /// Options that make no sense in a file or in the environment of a service. The group of `consume` is among them
@@ -54,9 +55,13 @@ pub(crate) fn doubtful_variables(
         let value = value.to_string_lossy();
         let bare = value.trim().trim_matches(['"', '\'']);
         if known.contains(name) && bare != value {
+            let (given, meant) = match looks_secret(bare) {
+                true => ("the text".to_owned(), "it without them"),
+                false => (format!("{value:?}"), bare),
+            };
             problems.push(format!(
-                "environment variable {name}: quotes and blanks around {value:?} are part of its \
-                 value, for `docker --env-file` and the like keep them; write {bare}"
+                "environment variable {name}: quotes and blanks around {given} are part of its \
+                 value, because `docker --env-file` and the like keep them; write {meant}"
             ));
         }
         let distance = |other: &&String| strsim::damerau_levenshtein(other, name);

@@ -13,6 +13,7 @@ use clap::{Arg, ArgAction, Command, CommandFactory as _, Id};
 use toml::{Table, Value};
 
 use super::environment::is_flag_only;
+use super::mistakes::looks_secret;
 use crate::cli::Cli;
 use crate::text;
 
@@ -53,7 +54,14 @@ pub(super) fn in_file(path: &Path, why: &str) -> String {
 
 fn load(path: &Path) -> Result<Table, String> {
     let text = text::read(path, FILE_BYTES_MAX).map_err(|why| in_file(path, &why))?;
-    text.parse::<Table>().map_err(|error| in_file(path, &error.to_string()))
+    // The parser's error quotes the line.
+    text.parse::<Table>().map_err(|error| match looks_secret(&text) {
+        true => in_file(
+            path,
+            "this is no TOML; it is not shown, because it looks like a key or a token",
+        ),
+        false => in_file(path, &error.to_string()),
+    })
 }
 
 /// The services that a file configures: those that it has a table for, or else the one that has most
@@ -176,11 +184,13 @@ impl<'a> KeyReader<'a> {
         let tables: Vec<_> = owners.map(|owner| format!("[{}]", owner.get_name())).collect();
         let names = command.get_subcommands().map(Command::get_name);
         let known = here().flat_map(option_names).chain(names);
-        let advice = match known.min_by_key(|name| strsim::damerau_levenshtein(name, key)) {
+        let distance = |name: &&str| strsim::damerau_levenshtein(name, key);
+        let advice = match known.min_by_key(distance).filter(|name| distance(name) <= key.len() / 2)
+        {
             _ if is_flag => format!("give --{key} on the command line: a file cannot set it"),
             _ if !tables.is_empty() => format!("it belongs in the table {}", tables.join(" or ")),
             Some(name) => format!("the nearest known one is {name:?}"),
-            None => "there is none here".to_owned(),
+            None => "the keys are the long options that --help lists".to_owned(),
         };
         self.found.push(Err(format!("unknown key {path:?}; {advice}")));
     }

@@ -92,7 +92,7 @@ fn a_flag_wins_over_a_conflicting_option_of_the_file() {
 #[test]
 fn conflicting_options_of_one_file_are_named_unless_one_is_off_or_overruled() {
     let file = file("count = 5\ninput = 'f'\nasync = false\noneway = true");
-    let conflicts = |line| read(&words_with(line, &file)).expect(line).conflicts.join("\n");
+    let conflicts = |line| read(&words_with(line, &file)).expect(line).warnings.join("\n");
     assert!(conflicts("produce t").ends_with(": count conflicts with input; remove one"));
     assert_eq!(conflicts("produce t --count 1"), "");
 }

@@ -59,7 +59,7 @@ impl Journal {
     /// An I/O error or a damaged record; or the path is a pipe or a device, which cannot be read to its end.
     pub(crate) fn append_to(path: &Path) -> io::Result<Journal> {
         if path.exists() && !path.is_file() {
-            let text = format!("{}: a journal must be an ordinary file", path.display());
+            let text = "a journal must be an ordinary file";
             return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
         }
         let whole_bytes = if path.exists() { scan(&std::fs::read(path)?)?.1 } else { 0 };

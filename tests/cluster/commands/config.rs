@@ -188,3 +188,73 @@ async fn a_service_that_does_not_understand_its_options_says_so_as_its_log_is_wr
     let message = line["fields"]["message"].as_str().expect("a text");
     assert!(message.contains("broker.retention") && message.contains("--data-dir"), "{message}");
 }
+
+#[tokio::test]
+async fn a_secret_in_place_of_its_file_is_refused_and_never_printed() {
+    let (dir, secret) = (TempDir::new().expect("a directory"), "6cd0/a5f".repeat(5) + "abc=");
+    let pem = format!("-----BEGIN PRIVATE KEY-----\n{secret}\n-----END PRIVATE KEY-----\n");
+    let file =
+        written(&dir, "[broker]\nnamesrv = '127.0.0.1:1'\nname = 'a'\ndata-dir = '/dev/null/d'");
+    for variable in [("SIGNPOST_TLS_KEY", &*pem), ("SIGNPOST_TOKEN_FILE", &secret)] {
+        for command in [["config", "check", &file], ["broker", "--config", &file]] {
+            let ended = run(command, &[variable]).await;
+            ended.exits(64, &["give the file's name"]);
+            assert!(!format!("{ended:?}").contains(&secret), "{ended:?}");
+        }
+    }
+    let (token_file, signing_key) = (written(&dir, &secret), format!("secretKey: {secret}"));
+    for command in [
+        &["config", "check", &token_file][..],
+        &["status", "--namesrv", "127.0.0.1:1", "--tls-key", &pem],
+        &["access", "add", "x", "--role=reader", "--namesrv=127.0.0.1:1", "--import", &signing_key],
+    ] {
+        let ended = run(command, &[]).await;
+        ended.exits(64, &["is not shown"]);
+        assert!(!(ended.stdout + &ended.stderr).contains(&secret), "{command:?}");
+    }
+}
+
+#[tokio::test]
+async fn the_report_warns_of_what_a_start_would_refuse_or_take_literally() {
+    let dir = TempDir::new().expect("a directory");
+    let text = "[namesrv]\ncluster-id = 'c'\nnode-id = 1\ndata-dir = '~/d'\npid-file = '/dev/null/p'\n\
+                journal = '/dev/null/j'\n[broker]\nnamesrv = '127.0.0.1:1'";
+    let check = ["config", "check", &written(&dir, text), "--", "--lease-ttl=9s", "--node-id=2"];
+    let ended = run(check, &[("SIGNPOST_LEASE_TLL", "5s")]).await;
+    for start in [
+        "environment variable SIGNPOST_LEASE_TLL",
+        "data-dir: ~/d is in a directory named ~",
+        "peers: this replica has no entry",
+        "pid-file: there is no directory",
+        "journal: there is no directory",
+        "the options after -- were given to each service",
+    ] {
+        assert!(ended.stdout.contains(&format!("doubtful: {start}")), "{start}: {ended:?}");
+    }
+    let ended = run(["config", "check", &written(&dir, "[namesrv]\nlistenPort = 1")], &[]).await;
+    ended.exits(64, &["the keys are the long options"]);
+
+    let (_ports, [peer, http, remoting]) = addresses();
+    let line = format!(
+        "namesrv --node-id 1 --cluster-id c --data-dir {} --peers 1={peer} --peer-addr {peer} \
+         --http-addr {http} --remoting-addr {remoting} --journal /dev/null/j",
+        dir.path().join("d").display()
+    );
+    run(line.split(' '), &[]).await.exits(64, &["journal: /dev/null/j: "]);
+}
+
+#[tokio::test]
+async fn a_broker_ends_with_64_if_no_restart_can_help() {
+    let dir = TempDir::new().expect("a directory");
+    let identity = r#"{"cluster":"DefaultCluster","name":"a","id":0,"logId":1,"incarnation":1}"#;
+    fs::write(dir.path().join("identity.json"), identity).expect("written");
+    for (more, said) in [
+        ("--name b", "belongs to broker DefaultCluster/a/0"),
+        ("--name a --advertise 0.0.0.0:1", "no address that clients can dial"),
+    ] {
+        let at = dir.path().display();
+        let line =
+            format!("broker --namesrv 127.0.0.1:1 --listen 127.0.0.1:0 --data-dir {at} {more}");
+        run(line.split(' '), &[]).await.exits(64, &[said]);
+    }
+}
