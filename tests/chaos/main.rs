@@ -165,7 +165,7 @@ async fn observed() -> Result<(), Failed> {
     cluster.start_replicas().await?;
 
     // An earlier run with this seed was killed.
-    let names = signpost_client::Client::new([cluster.namesrv()], Default::default())?;
+    let names = signpost_client::Client::new(cluster.namesrv().split(','), Default::default())?;
     for key in ["key-0-0", "key-0-1", "key-0-2"] {
         names.put_kv("chaos-observe-1-kv", key, "left behind", None).await?;
     }
