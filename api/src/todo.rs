@@ -9,8 +9,8 @@ use super::TopicConfig;
 
 /// The KV namespace. Only the name service writes it; everybody may read it.
 pub const PENDING_TOPICS: &str = "SIGNPOST_PENDING_TOPICS";
-/// The names of the brokers that `signpost chaos --observe` registers begin like this. Such a broker never comes back, so
-/// no deletion is kept for it while it is away.
+/// The names of the brokers and topics of `signpost chaos --observe` begin like this. Its brokers never confirm a change.
+/// So no change of such a topic is kept pending, and no deletion for such a broker while it is away.
 pub const OBSERVER_PREFIX: &str = "chaos-observe-";
 
 /// The changes of a topic that one broker still has to make. If both `delete` and `put` are set, it deletes first.

@@ -6,6 +6,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use signpost_api::OBSERVER_PREFIX;
 use signpost_api::TopicPut;
 use signpost_raft::machine::{Index, Term};
 use signpost_remoting::broker::{
@@ -109,7 +110,8 @@ impl<'s> LockedTopic<'s> {
     /// because the caller's credential was removed meanwhile.
     pub(super) async fn remember(&self) -> Result<(), ServiceError> {
         let tables = &self.service.published.load().tables;
-        if pending::of_topic(tables, self.topic) == self.left {
+        let is_of_observer = self.topic.starts_with(OBSERVER_PREFIX);
+        if is_of_observer || pending::of_topic(tables, self.topic) == self.left {
             return Ok(());
         }
         // A proposal may outlast its deadline, and so this lock. Then the tables refuse to replace a newer row.
