@@ -245,11 +245,13 @@ fn write_all(dir: &Path, files: &[(&'static str, &str, Readers)]) -> Result<Made
     Ok(MadeFiles { dir: dir.to_owned(), files, certificate_name: None, advice: String::new() })
 }
 
+/// Whether this may stand between two dots of a name.
+fn is_label(part: &str) -> bool {
+    !part.is_empty() && part.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_".contains(&b))
+}
+
 /// The name that identifies a broker or client in its certificate.
 pub(crate) fn own_name(name: &str, kind: &str) -> Result<String, Failure> {
-    let is_label = |part: &str| {
-        !part.is_empty() && part.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_".contains(&b))
-    };
     if !name.split('.').all(is_label) {
         return Err(Failure::usage(format!(
             "{name:?} is not valid in a certificate: expected letters, digits and any of - _ ."
@@ -262,13 +264,9 @@ pub(crate) fn own_name(name: &str, kind: &str) -> Result<String, Failure> {
 /// Whether this may be the name or address of a host. Names that identify an owner are refused, because otherwise
 /// a broker could pass for a replica.
 fn is_host(host: &str) -> bool {
-    let is_label = |part: &str| {
-        let is_plain = part.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_".contains(&b));
-        is_plain && !part.is_empty() && part.trim_matches('-') == part
-    };
     let mut labels = host.trim_prefix("*.").trim_suffix('.').split('.');
     // A name that ends in a number is a mistyped IP address.
-    let is_name = labels.clone().all(is_label)
+    let is_name = labels.clone().all(|part| is_label(part) && part.trim_matches('-') == part)
         && labels.next_back().is_some_and(|last| !last.bytes().all(|b| b.is_ascii_digit()));
     let is_own = host.to_ascii_lowercase().trim_end_matches('.').ends_with(OWN_DOMAIN);
     host.parse::<std::net::IpAddr>().is_ok() || (is_name && !is_own)

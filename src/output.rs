@@ -46,6 +46,10 @@ pub(crate) fn streamed<T: Serialize + ?Sized>(
 /// serde_json escapes only the control characters below U+0020. Terminals obey those from U+007F to U+009F, too.
 fn json_line<T: Serialize + ?Sized>(value: &T) -> io::Result<String> {
     let json = serde_json::to_string(value)?;
+    // In UTF-8 each of them begins with one of these bytes. Most lines have none, and need no copy.
+    if ![0x7f, 0xc2].iter().any(|first| json.as_bytes().contains(first)) {
+        return Ok(json + "\n");
+    }
     let mut line = String::with_capacity(json.len() + 1);
     for character in json.chars() {
         match character {
@@ -135,6 +139,7 @@ mod tests {
 
     #[test]
     fn json_has_no_control_characters() {
+        assert_eq!(json_line("\u{7f}").expect("a string"), "\"\\u007f\"\n");
         assert_eq!(json_line("\u{1b}\u{9b}é").expect("a string"), "\"\\u001b\\u009bé\"\n");
     }
 
