@@ -258,3 +258,12 @@ async fn a_broker_ends_with_64_if_no_restart_can_help() {
         run(line.split(' '), &[]).await.exits(64, &[said]);
     }
 }
+
+#[tokio::test]
+async fn the_last_log_line_of_a_service_has_no_control_characters() {
+    let line =
+        "broker --namesrv 127.0.0.1:1 --name a --listen 127.0.0.1:0 --data-dir /dev/null/\x1b[2J";
+    let ended = run(line.split(' '), &[]).await;
+    ended.exits(1, &[r"/dev/null/\u{1b}[2J"]);
+    assert!(!ended.stderr.contains('\x1b'), "{ended:?}");
+}
