@@ -63,13 +63,19 @@ send_header! {
     unit_mode: bool = "unitMode" | "k", read;
     /// The maximum number of retries, only for retry topics.
     max_reconsume_times: Option<i32> = "maxReconsumeTimes" | "l", number_if_given;
-    batch: bool = "batch" | "m", read;
+    batch: bool = "batch" | "m", true_or_one;
     /// From 4.9.5 on: name of the broker that is meant.
     broker_name: Option<String> = "bname" | "n", read;
 }
 
 fn text_or_empty(ext: &ExtFields, name: &'static str) -> Result<String, HeaderError> {
     Ok(ext.get(name).unwrap_or_default().to_owned())
+}
+
+/// C++ clients up to 2.2.0, and the Python client on top of them, write `1`. Read as false, their batch would be stored
+/// as one garbled message.
+fn true_or_one(ext: &ExtFields, name: &'static str) -> Result<bool, HeaderError> {
+    Ok(ext.get(name) == Some("1") || read(ext, name)?)
 }
 
 /// Reads a number that may be missing or empty, but not malformed.
@@ -127,6 +133,14 @@ mod tests {
             for code in [request::SEND_MESSAGE, request::SEND_MESSAGE_V2, request::SEND_BATCH_MESSAGE] {
                 prop_assert_eq!(SendHeader::decode(code, &header.encode(code)).unwrap(), header.clone());
             }
+        }
+    }
+
+    #[test]
+    fn a_batch_is_marked_as_java_or_as_cpp_does_it() {
+        for (text, is_batch) in [("true", true), ("1", true), ("false", false), ("0", false)] {
+            let ext = SendHeader::default().encode(10).with("batch", text);
+            assert_eq!(SendHeader::decode(10, &ext).unwrap().batch, is_batch, "{text}");
         }
     }
 

@@ -42,7 +42,8 @@ impl Service {
         let mut answer = Ok(done());
         let mut accept = |result: Result<(), _>| result.map_err(|why| answer = Err(why)).is_ok();
         beat.producer_data_set.retain(|data| accept(check_producer_group(&data.group_name)));
-        for data in std::mem::take(&mut beat.consumer_data_set) {
+        for mut data in std::mem::take(&mut beat.consumer_data_set) {
+            data.subscription_data_set.iter_mut().for_each(Subscription::correct_hashes);
             if accept(self.prepare_group(&data.group_name).await) {
                 beat.consumer_data_set.push(data);
             }

@@ -256,6 +256,11 @@ impl Service {
                     MessageError::TooLong { limit, .. } => {
                         illegal(format!("the batch has more than {limit} messages; split it"))
                     }
+                    // C++ clients up to 1.2.3 compress a whole batch of 4 KiB or more.
+                    _ if header.sys_flag & sys_flag::COMPRESSED != 0 => illegal(
+                        "the batch is compressed as a whole: send smaller batches, or upgrade the client"
+                            .to_owned(),
+                    ),
                     error => illegal(format!("the batch cannot be read: {error}")),
                 })?
             }

@@ -86,6 +86,7 @@ impl Reader {
         let mut all: Vec<u64> = {
             let queues = derived.queues.read();
             let keys = queues.keys.iter().filter(|key| key.hash == hash);
+            let keys = keys.filter(|key| (time.0..=time.1).contains(&key.store_timestamp_ms));
             keys.map(|key| key.physical_offset).collect()
         };
         derived.index.lock().find(&derived.files, hash, time, SEARCH_MESSAGES, &mut all)?;

@@ -76,6 +76,21 @@ async fn a_stop_answers_those_who_wait() {
 }
 
 #[tokio::test]
+async fn a_group_gets_its_tags_however_its_client_hashes_them() {
+    let stage = Stage::start(&[]).await;
+    for tag in ["标签", "other", r"a\b"] {
+        let header = SendHeader { properties: format!("TAGS\u{1}{tag}\u{2}"), ..header("T", 0) };
+        assert_eq!(stage.producer().ask(send(&header, tag)).await.code, 0);
+    }
+    // Go hashes the UTF-8 bytes, and does not escape the backslash in `tagsSet`.
+    let beat = r#"{"clientID":"c","consumerDataSet":[{"groupName":"g","subscriptionDataSet":[{"topic":"T",
+        "subString":"标签||a\\b","subVersion":7,"tagsSet":["标签","a\b"],"codeSet":["-1853217173","96167"]}]}]}"#;
+    let consumer = stage.client("c");
+    assert_eq!(consumer.post(34, beat).await.code, 0);
+    assert_eq!(consumer.pull("T", 0, 0).await.bodies(), ["标签", r"a\b"]);
+}
+
+#[tokio::test]
 async fn tags_are_filtered_here_by_their_hash() {
     let stage = Stage::start(&[]).await;
     let producer = stage.producer();

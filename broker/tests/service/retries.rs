@@ -167,6 +167,22 @@ async fn what_fails_comes_again_until_it_becomes_a_dead_letter() {
 }
 
 #[tokio::test]
+async fn retries_and_dead_letters_go_to_queues_that_are_read() {
+    let stage = Stage::start(&[SHORT]).await;
+    stage.producer().store("T", 0, &["poison"]).await;
+    let consumer = stage.consumer(&["T", "%RETRY%g", "%DLQ%g"]).await;
+    let message = consumer.first("T", 0, 0).await;
+    for (topic, level) in [("%RETRY%g", "0"), ("%DLQ%g", "-1")] {
+        let fields = [&topic_fields(topic, "1", "6")[..], &[("writeQueueNums", "8")]].concat();
+        assert_code(&consumer.call(17, &fields).await, 0);
+        for offset in 0..2 {
+            send_back(&consumer, &message, &[("delayLevel", level)]).await;
+            assert_eq!(consumer.first(topic, 0, offset).await.body, "poison");
+        }
+    }
+}
+
+#[tokio::test]
 async fn the_copy_of_a_batch_s_message_with_full_properties_becomes_a_dead_letter() {
     let stage = Stage::start(&[]).await;
     let mut header = header_with("%RETRY%g", 0, "fill", &"x".repeat(32_700));

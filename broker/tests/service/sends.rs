@@ -21,6 +21,10 @@ async fn a_batch_may_come_with_the_code_of_a_single_message() {
     }
     let pulled = stage.consumer(&["T"]).await.pull("T", 0, 0).await;
     assert_eq!(pulled.bodies(), ["one", "two", "one", "two"]);
+    let compressed =
+        command(10, &SendHeader { sys_flag: 1, ..header }, &b"x\x9c\x03\0\0\0\0\x01"[..]);
+    let remark = stage.producer().ask(compressed).await.remark.unwrap();
+    assert!(remark.contains("compressed as a whole"), "{remark}");
 }
 
 #[tokio::test]

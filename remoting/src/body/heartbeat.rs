@@ -138,6 +138,16 @@ impl Subscription {
         }
     }
 
+    /// Computes the hashes from the expression, as Java does. Go clients hash a tag's UTF-8 bytes, so their group would
+    /// skip the messages whose tags are not ASCII. `tags_set` would not do, because Go writes it without escapes.
+    pub fn correct_hashes(&mut self) {
+        if self.is_by_tags()
+            && let Ok(parsed) = Self::of_tags("", &self.sub_string)
+        {
+            self.code_set = parsed.code_set;
+        }
+    }
+
     /// Whether it filters by tags.
     pub fn is_by_tags(&self) -> bool {
         self.expression_type.is_empty() || self.expression_type.eq_ignore_ascii_case(TAG)

@@ -119,6 +119,20 @@ async fn a_search_by_key_finds_only_its_topic_key_and_time_and_the_latest_first(
     assert_eq!(store.reader().store_time("Aa", 0, 0).unwrap(), Some(5000), "after an IPv6 host");
 }
 
+#[tokio::test]
+async fn later_messages_with_the_same_key_do_not_hide_an_earlier_one() {
+    static NOW_MS: AtomicI64 = AtomicI64::new(5000);
+    let (wall_ms, many) = (|| NOW_MS.load(Ordering::Relaxed), usize::MAX);
+    let options = StoreOptions { wall_ms, write_out_at: many, unwritten_max: many, ..OPTIONS };
+    let (_disk, store) = filled(StoreOptions { segment_bytes: 1 << 22, ..options }, 0).await;
+    send(&store, [0]).await;
+    NOW_MS.store(9000, Ordering::Relaxed);
+    for _ in 0..10 {
+        store.append(vec![message(0); 1000]).unwrap().await.unwrap();
+    }
+    assert_eq!(store.reader().by_key("Topic0", "0", 8, 0, 6000).unwrap().len(), 1);
+}
+
 /// A wall clock that a test sets.
 static WALL_MS: AtomicI64 = AtomicI64::new(0);
 
