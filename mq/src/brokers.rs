@@ -13,7 +13,9 @@ use signpost_remoting::body::{LockBatch, QueueRef, Subscription};
 use signpost_remoting::broker::{
     ConsumerGroupHeader, GetGroupHeader, OffsetResponseHeader, SendBackHeader, TopicHeader,
 };
-use signpost_remoting::message::properties::{self, RETRY_TOPIC};
+use signpost_remoting::message::properties::{
+    self, DELAY, ORIGIN_MESSAGE_ID, RETRY_TOPIC, TRANSACTION_PREPARED, UNIQ_KEY,
+};
 use signpost_remoting::message::sys_flag::{COMPRESSED, COMPRESSION_MASK};
 use signpost_remoting::message::{
     DEFAULT_TOPIC, FIXED_BYTES, MAX_PROPERTIES_BYTES, RETRY_PREFIX, StoredMessage, unix_ms,
@@ -310,17 +312,13 @@ impl QueueCalls<'_> {
         self.brokers.call(&self.address, request).await.map(drop)
     }
 
-    /// Sends a copy of a message to the group's dead letters. A broker puts there what is sent to the retry topic with more
-    /// retries than are allowed (RocketMQ `SendMessageProcessor.handleRetryAndDLQ`).
-    pub(crate) async fn send_dead_letter(&self, message: &StoredMessage) -> Result<(), Error> {
-        // With this mark, a stock broker would hide the copy until its producer commits it once more.
-        let mut properties =
-            properties::without(&message.properties, properties::TRANSACTION_PREPARED);
-        // All topics of the group share its dead letters. The broker needs some room for its own properties.
-        if message.property(RETRY_TOPIC).is_none() && properties.len() + 512 < MAX_PROPERTIES_BYTES
-        {
-            properties::set(&mut properties, RETRY_TOPIC, &message.topic);
-        }
+    /// Sends a copy of a message to the group's retry topic, with this delay level. Without a level it becomes a dead letter,
+    /// because it claims more retries than it allows (RocketMQ `SendMessageProcessor.handleRetryAndDLQ`).
+    pub(crate) async fn send_copy(
+        &self,
+        message: &StoredMessage,
+        level: Option<i32>,
+    ) -> Result<(), Error> {
         let header = SendHeader {
             producer_group: self.group.to_owned(),
             topic: format!("{RETRY_PREFIX}{}", self.group),
@@ -329,15 +327,42 @@ impl QueueCalls<'_> {
             sys_flag: message.sys_flag & (COMPRESSED | COMPRESSION_MASK),
             born_timestamp_ms: message.born_timestamp_ms,
             flag: message.flag,
-            properties,
+            properties: properties_of_copy(message, level),
             reconsume_times: message.reconsume_times.saturating_add(1).max(1),
-            max_reconsume_times: Some(0),
+            max_reconsume_times: Some(if level.is_some() { i32::MAX } else { 0 }),
             broker_name: Some(self.queue.broker_name.clone()),
             ..SendHeader::default()
         };
         let request = command(request::SEND_MESSAGE_V2, header.encode(request::SEND_MESSAGE_V2));
         self.brokers.call(&self.address, request.with_body(message.body.clone())).await.map(drop)
     }
+}
+
+/// Whether a copy of this message has room for the properties that the consumer and the broker add.
+pub(crate) fn has_room_for_properties(message: &StoredMessage) -> bool {
+    message.properties.len() + 512 < MAX_PROPERTIES_BYTES
+}
+
+fn properties_of_copy(message: &StoredMessage, level: Option<i32>) -> String {
+    // With these, a stock broker would hide the copy until its producer commits it once more, or would delay it again.
+    let dropped = [TRANSACTION_PREPARED, DELAY].into_iter().chain(properties::TIMER);
+    let mut text =
+        dropped.fold(message.properties.clone(), |text, name| properties::without(&text, name));
+    if has_room_for_properties(message) {
+        // All topics of the group share its retries and its dead letters.
+        let topic = message.property(RETRY_TOPIC).unwrap_or(&message.topic);
+        properties::set(&mut text, RETRY_TOPIC, topic);
+        // A stock broker would invent another id.
+        let id = message.property(UNIQ_KEY).or(message.property(ORIGIN_MESSAGE_ID));
+        properties::set(&mut text, UNIQ_KEY, &id.map_or_else(|| message.offset_id(), Into::into));
+        // A stock broker does not wait for its slave after a send-back either. A copy that it stored but reported as
+        // failed would be sent again and again.
+        properties::set(&mut text, properties::WAIT, "false");
+    }
+    if let Some(level) = level {
+        properties::set(&mut text, DELAY, &level.to_string());
+    }
+    text
 }
 
 /// Reads the `offsetTable` of a group's statistics, or of a reset.

@@ -5,8 +5,11 @@ mod six;
 use std::collections::BTreeSet;
 
 use signpost_mq::{Client, Message};
+use signpost_remoting::RemotingCommand;
+use signpost_remoting::request::UPDATE_BROKER_CONFIG;
 use signpost_testkit::wait::until_within;
 
+use crate::support::calls::{ask, client};
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::consumers::members::Members;
 use crate::support::consumers::program;
@@ -42,6 +45,22 @@ async fn a_stock_name_server_and_broker_5_serve_the_program_and_a_group_with_sto
     let mut stock = Clients::start(Version::Five, &names, &cluster.directory("clients")).await;
     mixed_group(&mq, &mut stock, "mixed", false).await;
     mixed_group(&mq, &mut stock, "mixed-in-order", true).await;
+    retries_at_a_read_only_broker(&mq, &broker).await;
+}
+
+/// Such a broker refuses to take messages back, but stores sends. It stays read-only.
+async fn retries_at_a_read_only_broker(mq: &Client, broker: &Broker) {
+    program::topic_with(mq, "drained", &["again"]).await;
+    let mut consumer = program::member(mq, "drained", "drained").await;
+    let first = program::next(&mut consumer).await;
+    let read_only = RemotingCommand::request(UPDATE_BROKER_CONFIG).with_body("brokerPermission=4");
+    assert_eq!(ask(&client(), broker.address, read_only).await.expect("an answer").code, 0);
+    let id = first.id();
+    first.retry_at_level(1);
+    let again = program::next(&mut consumer).await;
+    let seen = (again.id(), again.retries(), again.topic(), &*again.queue().topic);
+    assert_eq!(seen, (id, 1, "drained", "%RETRY%drained"));
+    again.ack();
 }
 
 #[tokio::test]
@@ -52,6 +71,7 @@ async fn a_stock_broker_4_on_the_name_cluster_serves_the_program() {
     let mq = program::connect(&cluster.namesrv()).await;
     program::run(&mq, false).await;
     program::follows_a_reset(&mq, &broker.address.to_string()).await;
+    retries_at_a_read_only_broker(&mq, &broker).await;
 }
 
 #[tokio::test]

@@ -11,11 +11,14 @@ use super::Received;
 use super::held::HeldQueue;
 use super::marks::Mark;
 use super::window::Ticket;
+use crate::brokers::has_room_for_properties;
 use crate::error::Error;
 
 /// Two special delay levels: the broker chooses the delay, or there is no retry.
 const BROKER_CHOOSES: i32 = 0;
 const DEAD_LETTER: i32 = -1;
+/// The level that a broker chooses for the first retry. Each further retry gets the next one.
+const FIRST_LEVEL: i32 = 3;
 /// The pause before a message that the broker did not take back is delivered again. The Java client uses the same.
 const NOT_TAKEN_PAUSE: Duration = Duration::from_secs(5);
 
@@ -124,11 +127,16 @@ async fn failed(held: Arc<HeldQueue>, ticket: Ticket, mut message: Received, lev
             if !message.is_of_batch() && mark.replaced_from(&held, &calls).await?.is_some() {
                 return Ok(false);
             }
+            let stored = &message.stored;
             match calls.send_back(header).await {
-                // The broker may refuse for ever: it has removed the message for its age, or has no room for the
-                // properties that it would add. The queue's progress must still move on.
-                Err(Error::Refused { .. }) if is_dead => {
-                    calls.send_dead_letter(&message.stored).await?
+                // The broker may refuse for ever: it is read-only, has removed the message for its age, or has no room for
+                // the properties that it would add. The queue's progress must still move on.
+                Err(Error::Refused { .. }) if is_dead => calls.send_copy(stored, None).await?,
+                // Redeliveries at this consumer would use up all retries within minutes.
+                Err(Error::Refused { .. }) if has_room_for_properties(stored) => {
+                    let usual = FIRST_LEVEL.saturating_add(stored.reconsume_times.max(0));
+                    let level = if level == BROKER_CHOOSES { usual } else { level };
+                    calls.send_copy(stored, Some(level)).await?
                 }
                 sent => sent?,
             }

@@ -64,13 +64,19 @@ async fn a_panic_of_a_custom_allocation_reaches_the_program_that_runs_handlers()
 }
 
 #[tokio::test]
-async fn a_message_that_is_not_taken_back_comes_again_or_is_copied_to_the_dead_letters() {
+async fn a_message_that_is_not_taken_back_is_copied_or_comes_again() {
     let (tell, mut sent) = tokio::sync::mpsc::unbounded_channel();
     let (address, _port) = answer_with(move |_, asked| match asked.code {
         request::CONSUMER_SEND_MSG_BACK => Reply::Now(answer(response::SYSTEM_ERROR, 0)),
-        request::SEND_MESSAGE_V2 if tell.send(asked.clone()).is_ok() => Reply::Now(success(0)),
+        request::SEND_MESSAGE_V2 => {
+            let properties = SendHeader::decode(asked.code, &asked.ext).unwrap().properties;
+            let code = if properties.contains("DELAY") { response::SYSTEM_ERROR } else { 0 };
+            tell.send(properties.replace('\u{1}', "=").replace('\u{2}', " ")).unwrap();
+            Reply::Now(answer(code, 0))
+        }
         _ if asked.ext.get("queueOffset") == Some("0") => Reply::Now(record(StoredMessage {
-            properties: "TRAN_MSG\u{1}true\u{2}".into(),
+            properties: "TRAN_MSG\u{1}true\u{2}DELAY\u{1}18\u{2}ORIGIN_MESSAGE_ID\u{1}a\u{2}"
+                .into(),
             ..StoredMessage::default()
         })),
         _ => with_one_message(&asked),
@@ -81,9 +87,13 @@ async fn a_message_that_is_not_taken_back_comes_again_or_is_copied_to_the_dead_l
     until_true("it is refused", || consumer.queues()[0].problem.is_some()).await;
     skip_seconds(5).await;
     next(&mut consumer).await.dead_letter();
-    let copy = timeout(PATIENCE, sent.recv()).await.unwrap().unwrap();
-    let properties = SendHeader::decode(copy.code, &copy.ext).unwrap().properties;
-    assert_eq!(properties, "RETRY_TOPIC\u{1}t\u{2}", "the copy is not part of a transaction");
+    for delay in ["DELAY=3 ", ""] {
+        let copy = timeout(PATIENCE, sent.recv()).await.unwrap().unwrap();
+        assert_eq!(
+            copy,
+            format!("ORIGIN_MESSAGE_ID=a RETRY_TOPIC=t UNIQ_KEY=a WAIT=false {delay}")
+        );
+    }
     // A broadcasting consumer retries a message itself, and gives it up without its broker.
     let builder = member_at(&address).broadcast(None).retry_pause(Duration::ZERO);
     let mut consumer = builder.start().await.unwrap();
