@@ -12,7 +12,7 @@ use signpost_remoting::perm::{READ, WRITE};
 use super::shown;
 use crate::routes::command::{AccessMode, QueueConfig};
 use crate::routes::content::topic_hash;
-use crate::routes::{Action, Drain, Event, RouteTables, span};
+use crate::routes::{Action, Drain, Event, ORDER_TOPIC_CONFIG, RouteTables, span};
 use crate::topics::pending;
 
 /// How many findings an answer has at most.
@@ -54,13 +54,7 @@ pub(crate) fn explain(
         findings
             .insert(0, finding("refused-name", None, format!("sends are refused: {why}"), None));
     }
-    for (broker, count) in tables.order_conf(topic) {
-        if tables.queue(topic, broker).is_some_and(|row| row.queues.write_queues < count) {
-            let effect = "with --order-messages, sends to the others can fail";
-            let detail = format!("{broker} has fewer queues than ORDER_TOPIC_CONFIG: {effect}");
-            findings.push(finding("order-config", Some(broker), detail, None));
-        }
-    }
+    findings.extend(of_order_conf(tables, topic).take(FINDINGS_MAX / 2));
     findings.extend(of_former_brokers(tables, topic));
     findings.extend(of_lone_slaves(tables, topic));
     let named = findings.iter().filter_map(|finding| finding.broker.as_deref());
@@ -133,6 +127,29 @@ fn of_drain(
     }
     let event = tables.history().get(drain.since).map(|event| &**event);
     Some(finding("drained", Some(broker), detail, event))
+}
+
+/// The entries of a topic's order configuration that make sends fail. They are read as Java reads them, which is stricter
+/// than [`RouteTables::order_conf`]. Source: RocketMQ `MQClientInstance.topicRouteData2TopicPublishInfo`.
+fn of_order_conf(tables: &RouteTables, topic: &str) -> impl Iterator<Item = Finding> {
+    let row = tables.topic(topic).and(tables.kv(ORDER_TOPIC_CONFIG, topic));
+    let entries = row.map_or("", |row| row.value.trim_end_matches(';')).split_terminator(';');
+    entries.filter_map(move |entry| {
+        let mut fields = entry.split(':');
+        let (broker, count) = (fields.next()?, fields.next().and_then(|it| it.parse::<i32>().ok()));
+        let queues = tables.queue(topic, broker).map(|row| row.queues.write_queues);
+        let wrong = match count {
+            None => "is not BROKER:QUEUES",
+            Some(count) if i64::from(count) <= queues.unwrap_or(0).into() => return None,
+            Some(_) if queues.is_none() => "names a broker that does not have this topic",
+            Some(_) => "names more queues than the broker has",
+        };
+        let entry = format!("{entry:.100}");
+        let detail = format!(
+            "{entry:?} in ORDER_TOPIC_CONFIG {wrong}: with --order-messages, sends can fail"
+        );
+        Some(finding("order-config", queues.and(Some(broker)), detail, None))
+    })
 }
 
 /// What is wrong with the group of this broker name, as far as the tables show it.

@@ -145,8 +145,11 @@ fn each_cause_is_named_with_its_change_also_after_a_snapshot() {
     check(&["no-write-queues a -", "unread-queues a -"], false, |of| {
         of.put("a", QueueConfig { read_queues: 0, write_queues: 0, ..queues() })
     });
-    check(&["order-config a -"], true, |of| of.ask(put_kv("ORDER_TOPIC_CONFIG", "T", "b:1;a:17")));
-    check(&[], true, |scene| scene.ask(put_kv("ORDER_TOPIC_CONFIG", "T", "a:1;aa:99")));
+    check(&[], true, |of| of.ask(put_kv("ORDER_TOPIC_CONFIG", "T", "a:1;aa:0;;")));
+    check(&["order-config a -"], true, |of| of.ask(put_kv("ORDER_TOPIC_CONFIG", "T", "a:17")));
+    check(&["order-config - -"], true, |of| of.ask(put_kv("ORDER_TOPIC_CONFIG", "T", "a:1;aa:1")));
+    check(&["order-config a -"], true, |of| of.ask(put_kv("ORDER_TOPIC_CONFIG", "T", "a: 1")));
+    check(&["order-config a -"], true, |of| of.ask(put_kv("ORDER_TOPIC_CONFIG", "T", "a")));
     check(&["unread-queues a -"], true, |scene| {
         scene.put("a", QueueConfig { read_queues: 4, ..queues() })
     });
