@@ -37,7 +37,7 @@ impl FromStr for Network {
         let (address, prefix) = text.trim().split_once('/').unzip();
         let first: IpAddr = address.unwrap_or(text.trim()).parse().map_err(|_| EXPECTED)?;
         if first != first.to_canonical() {
-            return Err(format!("write {first} as an IPv4 address: {}", first.to_canonical()));
+            return Err(format!("expected the IPv4 form of {first}: {}", first.to_canonical()));
         }
         let bits = if first.is_ipv4() { 32 } else { 128 };
         let prefix = prefix.map_or(Ok(bits), str::parse).ok();
@@ -45,7 +45,7 @@ impl FromStr for Network {
         let network =
             network.ok_or_else(|| format!("expected a length of 0 to {bits} after the /"))?.trunc();
         if network.addr() != first {
-            return Err(format!("{text} is an address within a network: write {network}"));
+            return Err(format!("expected {network}: {text} is an address within that network"));
         }
         Ok(Self(network))
     }
@@ -86,8 +86,8 @@ mod tests {
             ("fd00::/129", "0 to 128"),
             ("10.0.0.0/", "0 to 32"),
             ("10.0.0.0/-1", "0 to 32"),
-            ("::ffff:10.0.0.1", "as an IPv4 address: 10.0.0.1"),
-            ("10.1.2.3/8", "write 10.0.0.0/8"),
+            ("::ffff:10.0.0.1", "IPv4 form of ::ffff:10.0.0.1: 10.0.0.1"),
+            ("10.1.2.3/8", "expected 10.0.0.0/8"),
         ] {
             let error = text.parse::<Network>().expect_err(text);
             assert!(error.contains(said), "{text}: {error}");

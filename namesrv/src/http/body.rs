@@ -91,7 +91,7 @@ impl LimitedBody<'_> {
         let (bytes, _) = self.read().await?;
         let text = bytes.trim_prefix(BYTE_ORDER_MARK).trim_ascii();
         let is_empty = matches!(text, [b'{', inner @ .., b'}'] if inner.trim_ascii().is_empty());
-        Ok(require(text.is_empty() || is_empty, "body", "left out: this call takes none")?)
+        Ok(require(text.is_empty() || is_empty, "body", "none for this call")?)
     }
 
     /// Reads the bytes of a body without parsing them.
@@ -178,7 +178,7 @@ fn has_overlong_string(json: &[u8]) -> bool {
 pub(super) fn locate(_: &[u8], error: &serde_json::Error) -> ServiceError {
     // This name comes from the expected type, not from the body, so it is safe to show.
     if let Some(name) = absent_or_doubled(&error.to_string()) {
-        return ServiceError::invalid(name, "given once");
+        return ServiceError::invalid(name, "exactly one value");
     }
     let place = format!("line {} is wrong at or before column {}", error.line(), error.column());
     ServiceError::invalid("body", format!("the fields of this call; {place}"))

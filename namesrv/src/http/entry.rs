@@ -198,7 +198,7 @@ fn check_head<B>(api: &ApiState, request: &Request<B>, begun: Instant) -> HttpRe
 fn single_header(headers: &HeaderMap, name: HeaderName) -> Checked<Option<&str>> {
     let mut values = headers.get_all(&name).iter();
     let Some(value) = values.next() else { return Ok(None) };
-    require(values.next().is_none(), &name, "given once")?;
+    require(values.next().is_none(), &name, "exactly one value")?;
     value.to_str().map(Some).map_err(|_| ServiceError::invalid(name.as_str(), "visible ASCII"))
 }
 

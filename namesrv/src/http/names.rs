@@ -113,12 +113,12 @@ impl<'q> Query<'q> {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
             let Some(name) = known.iter().copied().find(|known| *known == name) else {
                 let expected = match known {
-                    [] => "left out: this call takes no parameters".to_owned(),
+                    [] => "no parameters for this call".to_owned(),
                     _ => format!("one of the parameters of this call: {}", known.join(", ")),
                 };
                 return Err(ServiceError::invalid(Excerpt(name).to_string(), expected));
             };
-            require(pairs.iter().all(|(seen, _)| *seen != name), name, "given once")?;
+            require(pairs.iter().all(|(seen, _)| *seen != name), name, "exactly one value")?;
             let value = percent_decode_str(value)
                 .decode_utf8()
                 .map_err(|_| ServiceError::invalid(name, "percent-encoded UTF-8"))?;

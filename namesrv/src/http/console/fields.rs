@@ -31,7 +31,7 @@ impl Fields {
             if value.len() > FIELD_BYTES_MAX && !LONG_FIELDS.contains(&&*name) {
                 return Err(too_large(format!("{}, in bytes,", Excerpt(&name)), FIELD_BYTES_MAX));
             }
-            require(!fields.contains_key(&name), Excerpt(&name), "given once")?;
+            require(!fields.contains_key(&name), Excerpt(&name), "exactly one value")?;
             fields.insert(name, value);
         }
         Ok(Self(fields))

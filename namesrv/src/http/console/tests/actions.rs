@@ -150,5 +150,8 @@ async fn wrong_input_is_named_and_stays_in_the_form() {
     scene.preview(&admin, ReleaseAlarm, &[("kind", "x")]).await.says(404, &["no alarm"]);
     let large = "x".repeat(40_000);
     scene.post(&admin, LOGIN, &[("token", &large)]).await.says(413, &["larger than the limit"]);
-    scene.get(&admin, "/console/topics?q=a&q=b").await.says(400, &["q: expected given once"]);
+    scene
+        .get(&admin, "/console/topics?q=a&q=b")
+        .await
+        .says(400, &["q: expected exactly one value"]);
 }
