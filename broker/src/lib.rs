@@ -2,8 +2,7 @@
 //! and keeps one registration with the name cluster. It syncs a message to disk before it acknowledges it, unless it runs
 //! with `--flush async`.
 //!
-//! The files in each row of the table use the rows below it. There is one exception: `service.rs` holds the state of
-//! `replication/`, `schedule.rs` and `metrics.rs`, and they also call `service.rs`.
+//! The table goes roughly from callers to the code that they call. `service.rs` holds the state that most files share.
 //!
 //! | files | hold |
 //! | --- | --- |

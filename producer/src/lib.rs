@@ -26,8 +26,8 @@
 //!    A send waits only if the cache has no answer for its topic yet. If the topic does not exist
 //!    yet, the default topic's route is used.
 //! 4. The next writable queue of a master is chosen, the hooks are called, and the message is sent to the broker.
-//! 5. After a failure the message is retried at another broker, or at the same one if there is no other. A message with
-//!    an order key or a selector never changes its queue: an async send is retried there, and a sync send is not retried.
+//! 5. If a failure allows a retry (`send.rs` has the table), the message goes to another broker, or to the same one if
+//!    there is no other. A message with an order key or a selector never changes its queue.
 //!
 //! Sources: RocketMQ `DefaultMQProducerImpl`, `TopicPublishInfo`, `MQFaultStrategy`. Where 4.9 and 5.x differ, this
 //! producer does as 5.x. It has no transactions.

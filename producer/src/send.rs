@@ -9,7 +9,7 @@
 //! | one-way | 1 | |
 //!
 //! An order key or a selector fixes the queue of a message. An async send of such a message is retried at that queue, and
-//! a sync send has one attempt. Any other message is retried at another broker, if there is one.
+//! a sync send has one attempt. Other retries go to another broker, if there is one.
 //! With `retry_not_store_ok`, a message without a fixed queue is also retried if it was stored, but its flush or
 //! replication was not confirmed. If each outcome so far is known and little time remains, the producer reports the result
 //! instead of retrying (`ATTEMPT_TIME_MIN`).
@@ -30,12 +30,13 @@ use crate::outgoing::Outgoing;
 use crate::producer::ProducerState;
 use crate::queues::Destination;
 
-/// When less than this time remains (or a tenth of the timeout, if that is less), a send stops waiting for permits, and
-/// does not retry after known outcomes. The deadline might end such a late attempt, and the outcome would be unknown.
+/// An attempt needs this time, or a tenth of the timeout if that is less. The deadline might end a later attempt, and
+/// its outcome would be unknown. So with less time left a send stops waiting for permits, and retries only if an
+/// earlier outcome is unknown already.
 const ATTEMPT_TIME_MIN: Duration = Duration::from_millis(250);
 /// The pause before each attempt after the third. Without it, a large number of retries would be a busy loop.
 const RETRY_PAUSE: Duration = Duration::from_millis(10);
-/// The most attempts that an error lists. A send may have no limit of retries and time, but its memory needs one.
+/// The most attempts that an error lists. This bounds a send's memory when its retries and time are unlimited.
 const LISTED_ATTEMPTS_MAX: usize = 100;
 
 impl ProducerState {

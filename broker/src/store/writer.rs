@@ -351,7 +351,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Makes the messages of a batch readable, calls the `OnMessage` callback, and answers the senders.
+    /// Adds the messages of a batch to their queues, calls the `OnMessage` callback, and answers the senders.
     fn acknowledge(&mut self, appends: Vec<AppendRequest>) {
         let messages = || appends.iter().flat_map(|append| &append.pending.messages);
         let mut queues = self.derived.queues.write();

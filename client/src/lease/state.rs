@@ -110,7 +110,7 @@ impl Lease {
         !writing && !self.registration_due && !self.has_pending()
     }
 
-    /// The broker's topics have changed. The change is sent as soon as no request is in flight.
+    /// The broker's topics have changed. The change is sent when no request is in flight and the write timer is due.
     pub(crate) fn change(&mut self, change: TopicChange) {
         for (topic, config) in &change.topics {
             match config {
@@ -141,7 +141,7 @@ impl Lease {
     /// Unregisters, and stops. If a registration is in flight, its reply is waited for. The replies to other requests are
     /// ignored: the unregistration has a higher seq and undoes them.
     ///
-    /// A broker whose registrations were all refused has nothing to unregister.
+    /// Nothing is sent if the broker is certainly not registered.
     pub(crate) fn leave(&mut self) {
         if self.phase != Phase::Active {
             return;

@@ -91,8 +91,8 @@ impl Brake {
 
     /// Records that a broker was removed. It counts as missing only if `is_expiry` is true.
     ///
-    /// The removal may be up to `lag` old. If that is more than the ttl, it is ignored. Otherwise a replica that catches up
-    /// would take the removals of hours for a mass expiry.
+    /// The removal may be up to `lag` old. It is ignored if `lag` exceeds the ttl, so that a replica that catches up does
+    /// not mistake old removals for a mass expiry.
     pub(super) fn removed(
         &mut self,
         lease: EndedLease,

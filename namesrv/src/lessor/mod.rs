@@ -286,8 +286,8 @@ impl Lessor {
         if changes.registrations.is_empty() && !changes.everything {
             return;
         }
-        // These changes were committed after the last confirmed round began. A round is normally up to one interval old,
-        // so only the time beyond that counts as lag.
+        // `lag` estimates how old these changes are, so that the brake can ignore old removals. They were committed after
+        // the last confirmed round began, and a round is normally up to one interval old.
         let lag = self.rounds.quorum_age().unwrap_or(Duration::MAX).saturating_sub(ROUND_INTERVAL);
         self.state.lock().observe(changes, tables, lag, Instant::now());
     }

@@ -211,7 +211,7 @@ impl Reads {
         self.cache.bytes()
     }
 
-    /// Wakes the reads that wait for a route that has changed, and no others. It is called when new tables are
+    /// Wakes the reads whose routes have changed, or all reads after a snapshot. It is called when new tables are
     /// published, and must be quick, because the next apply waits for it.
     pub(crate) fn observe(&self, changes: &Changes, view: &View) {
         if changes.everything {

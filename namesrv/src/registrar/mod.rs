@@ -33,8 +33,8 @@ impl NameService {
     /// last renewed over an earlier connection to the same replica.
     ///
     /// If `former` is still the live epoch and the address is the same, the broker has restarted or reconnected, so it gets
-    /// a new epoch. Otherwise `former` has no effect. A stock broker has connections to several replicas. If every
-    /// new connection began a new epoch, these connections would keep superseding each other.
+    /// a new epoch. `former` must still be live, because a stock broker's connections to different replicas would otherwise
+    /// keep replacing each other's epochs.
     ///
     /// [`Topics::without_deleted`](crate::topics::Topics::without_deleted) explains `can_receive_deletions`.
     ///
@@ -223,7 +223,7 @@ fn deleted_from_routes(tables: &RouteTables, register: &Register) -> Vec<Topic> 
     let is_full = register.protocol == Protocol::Remoting && register.topics.len() > 1;
     // Without a master, a slave's topics have no routes although nobody has deleted them.
     let live = tables.registration(&register.key).filter(|_| is_full && tables.has_master(name));
-    // Comparing the numbers saves a search through all topics at most changes.
+    // Comparing the counts usually avoids a search through all topics.
     let live = live.filter(|live| live.content.len() > tables.topics_of_len(name));
     let known = live.into_iter().flat_map(|live| live.content.iter()).map(|(topic, _)| &**topic);
     let is_deleted = |topic: &&str| tables.queue(topic, name).is_none();

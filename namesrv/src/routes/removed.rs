@@ -20,7 +20,7 @@ pub(super) struct Removed<K: Ord, V> {
     by_key: OrdMap<K, (Index, V)>,
     /// Derived: the order in which they are forgotten.
     by_index: OrdSet<(Index, K)>,
-    /// Removals below this index are not known.
+    /// Removals at or below this index may have been forgotten.
     pub(super) floor: Index,
     pub(super) max: usize,
 }

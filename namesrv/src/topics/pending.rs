@@ -21,8 +21,8 @@ pub(crate) fn listed(
     rows.map(|(topic, row)| (&**topic, decode(topic, &row.value)))
 }
 
-/// Whether the topic is routed to a stock broker that is still to delete it, usually by a leader of the first release,
-/// which ignores these rows. That broker may have acknowledged new messages since, so the deletion is void.
+/// Whether the topic's route lists a stock broker that has yet to delete the topic. That broker may have acknowledged new
+/// messages, so the deletion is void. Usually a leader of the first release has added it: that release ignores these rows.
 pub(crate) fn is_routed_again(tables: &RouteTables, topic: &str, name: &str, todo: &Todo) -> bool {
     let is_stock = tables.live_master(name).is_some_and(|of| of.protocol == Protocol::Remoting);
     todo.delete.is_some() && is_stock && tables.queue(topic, name).is_some()

@@ -40,8 +40,8 @@ struct OpenConnection<C> {
 /// The requests of one broker on one connection.
 #[derive(Debug, Default)]
 pub(super) struct BrokerRequests {
-    /// The epoch that an earlier connection had renewed last when this one was opened. None after the first
-    /// registration on this connection.
+    /// The latest epoch that earlier connections had renewed when this broker's first request arrived on this one.
+    /// A successful registration clears it.
     pub(super) former: Option<Index>,
     /// The registrations that the leader has found unchanged.
     repeats: BTreeSet<RegistrationHash>,

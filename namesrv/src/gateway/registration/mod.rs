@@ -84,7 +84,7 @@ pub(super) fn register(Admitted { shared, connection, caller, request }: Admitte
     check_address("brokerAddr", &header.broker_addr)?;
     let ticket = shared.registrations.arrive(connection, &key, &header.broker_addr)?;
     let (connection, hash, is_oneway) = (connection.id(), hash_of(&request), request.is_oneway());
-    // Only this connection's own epoch is renewed. A new process that is refused must not keep its predecessor's lease.
+    // Only this connection's own epoch is renewed. A refused new process must not extend its predecessor's lease.
     let epoch = shared.service.liveness.connections.lock().latest(connection, &key);
     let renewal = epoch.map(|epoch| StockRenewal { key: key.clone(), epoch, content_digest: None });
     let renewal = renewal.map(|renewal| caller.renewal(renewal));
@@ -215,8 +215,7 @@ impl Registrations {
                 self.registered(compared.registered.master)
             }
             Err(RegistrationError::Body(error)) => unreadable(&error),
-            // Another broker became master later and holds the address. RocketMQ answers with success, and does
-            // nothing.
+            // A later master at another address holds this name and id. RocketMQ answers with success, and does nothing.
             Err(RegistrationError::Service(ServiceError::LiveElsewhere { address })) => {
                 tracing::warn!(
                     broker = %key.name, cluster = %key.cluster, id = key.id, holder = %address,
