@@ -101,7 +101,7 @@ async fn main() -> Result<()> {
     let dir = env!("CARGO_TARGET_TMPDIR").into();
     let short = Options { rounds: 3, lane_ms: 1000, body: 1024, dir };
     let scenario = cli.scenario.unwrap_or(Scenario::All(short));
-    report::machine();
+    let _stolen = report::machine();
     match &scenario {
         Scenario::All(options) => {
             sends::with_sync(options).await?;

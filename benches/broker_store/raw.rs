@@ -5,7 +5,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use rustix::fs::{FallocateFlags, fallocate};
+use rustix::fs::{FallocateFlags, fallocate, syncfs};
 use signpost_broker::FlushMode;
 
 use crate::Result;
@@ -32,6 +32,8 @@ pub(crate) fn writes(
 ) -> Result<(f64, f64)> {
     // Full files stay open, so that their removal is not measured.
     let (mut file, mut full, mut position) = (segment(directory)?, Vec::new(), 0);
+    // Syncs the store's earlier writes now, so that they do not count against this measurement.
+    syncfs(&file)?;
     let (record, is_sync) = (vec![7; bytes], flush == FlushMode::Sync);
     let ask_clock_every = if is_sync { 1 } else { 64 };
     let (start, cpu, mut writes) = (Instant::now(), cpu_time()?, 0_u64);

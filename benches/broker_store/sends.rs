@@ -79,6 +79,7 @@ pub(crate) async fn without_sync(options: &Options) -> Result<()> {
     let mut rounds = report::Rounds::new(&lanes);
     for _ in 0..options.rounds {
         let (appends, cpu) = appends(&store, &body, span).await?;
+        store.checkpoint()?;
         let (writes, raw_cpu) = raw::writes(directory.path(), record, FlushMode::Async, span)?;
         rounds.add(vec![appends, writes, cpu, raw_cpu]);
     }

@@ -17,7 +17,6 @@ use std::time::{Duration, Instant};
 
 use signpost_mq::{Client, Error, Message, Options, ProducerConfig};
 use signpost_testkit::needs::{Need, skipped};
-use signpost_testkit::random::number_from;
 use signpost_testkit::report::{self, Rounds};
 use signpost_testkit::wait::{PATIENCE, until};
 
@@ -27,8 +26,7 @@ use crate::support::stock::broker::Broker;
 use crate::support::stock::java::{Memory, java};
 use crate::support::stock::program::Program;
 
-/// The environment variable that overrides the number of messages.
-const MESSAGES: &str = "CONSUMER_SPEED_MESSAGES";
+const MESSAGES: u64 = 500_000;
 const BODY: &[u8] = &[b'x'; 256];
 const BATCH: u64 = 500;
 /// Rounds in which the JVMs compile their code, and which do not count.
@@ -40,7 +38,7 @@ async fn main() {
     if skipped(&[Need::Java]) {
         return;
     }
-    report::machine();
+    let _stolen = report::machine();
     let mut cluster = Cluster::start(Settings::default()).await;
     let mut broker = Broker::prepare(&mut cluster, Version::Five, "broker-a", 0);
     broker.run().await;
@@ -50,9 +48,8 @@ async fn main() {
     until("the topic is created", || mq.create_topic("speed", 8)).await;
     let config = ProducerConfig { send_timeout: PATIENCE, retries: 0, ..ProducerConfig::default() };
     let producer = mq.producer_with(config).expect("a producer");
-    let batches = number_from(MESSAGES).unwrap_or(500_000).div_ceil(BATCH);
-    let (count, batch) = (batches * BATCH, vec![Message::new("speed", BODY); BATCH as usize]);
-    for _ in 0..batches {
+    let (count, batch) = (MESSAGES, vec![Message::new("speed", BODY); BATCH as usize]);
+    for _ in 0..count / BATCH {
         // A broker that has missed the creation refuses some queues until it is told again.
         until("a batch is sent", || producer.send_batch(&batch)).await;
     }

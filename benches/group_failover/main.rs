@@ -112,7 +112,7 @@ async fn main() -> ExitCode {
     if systems.iter().any(|system| *system != System::Ours) && skipped(&[Need::Java]) {
         systems.retain(|system| *system == System::Ours);
     }
-    report::machine();
+    let _stolen = report::machine();
     report::title("seconds from the fault to the first accepted send");
     let mut outcomes = BTreeMap::<(Case, System), Outcome>::new();
     // The short time-out needs processes with other settings, so its rounds come last.

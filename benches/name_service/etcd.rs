@@ -20,6 +20,8 @@ use tempfile::TempDir;
 
 use crate::Result;
 use crate::load::{ClientConnection, connect};
+use crate::server::attached;
+use crate::support::settings::MEASURED_DISK;
 
 /// A cluster of three; its processes die with it.
 pub(crate) struct Etcd {
@@ -36,7 +38,7 @@ impl Etcd {
             report::figure("etcd", "SKIPPED, no such program: apt-get install etcd-server");
             return Ok(None);
         }
-        let (mut ports, dir) = (Ports::default(), tempfile::tempdir()?);
+        let (mut ports, dir) = (Ports::default(), tempfile::tempdir_in(MEASURED_DISK)?);
         let mut places = Vec::new();
         for n in 1..=3 {
             places.push((n, ports.take()?, ports.take()?));
@@ -45,7 +47,7 @@ impl Etcd {
         let mut members = Vec::new();
         for (n, client, peer) in places {
             let (client_url, peer_url) = (format!("http://{client}"), format!("http://{peer}"));
-            let mut command = Command::new(program);
+            let mut command = attached(program);
             command
                 .args(["--name", &format!("n{n}"), "--initial-cluster", &initial])
                 .args(["--listen-client-urls", &client_url, "--advertise-client-urls", &client_url])

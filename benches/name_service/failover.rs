@@ -48,7 +48,7 @@ pub(crate) async fn run(&FailoverArgs { rounds, graceful }: &FailoverArgs) -> Re
     fixture::register(cluster.http(leader), 0..2, 10).await?;
     let mut outages_ms = Vec::new();
     let mut acknowledged: Vec<BTreeSet<String>> = Vec::new();
-    let (mut reads, mut failed_reads, mut elections) = (0, 0, 0);
+    let (mut reads, mut failed_reads, mut failed_writes, mut elections) = (0, 0, 0, 0);
     for round in 0..rounds {
         let (leader, term) = cluster.leader().await;
         let stop = CancellationToken::new();
@@ -65,6 +65,7 @@ pub(crate) async fn run(&FailoverArgs { rounds, graceful }: &FailoverArgs) -> Re
         let until_first = killed.elapsed();
         stop.cancel();
         let (keys, times): (Vec<_>, Vec<_>) = writers.stop().await.into_iter().unzip();
+        failed_writes += keys.iter().filter(|key| key.is_none()).count();
         let slowest = times.into_iter().max().unwrap_or_default();
         outages_ms.push(if graceful { slowest } else { until_first }.as_secs_f64() * 1e3);
         acknowledged.push(keys.into_iter().flatten().chain([first]).collect());
@@ -90,6 +91,11 @@ pub(crate) async fn run(&FailoverArgs { rounds, graceful }: &FailoverArgs) -> Re
     report::figure("terms for each round", format!("{:.2}", elections as f64 / rounds as f64));
     report::at_most("p50, ms", p50, GOALS_MS.0);
     report::at_most("p99, ms", p99, GOALS_MS.1);
+    // A write that fails at once would pass for a fast one.
+    match graceful {
+        true => report::at_most("failed writes", failed_writes as f64, 0.0),
+        false => report::figure("failed writes", failed_writes),
+    }
     report::figure("acknowledged writes, lost of them", format!("{writes}, {lost}"));
     report::figure("local reads at survivors, failed", format!("{reads}, {failed_reads}"));
     match (lost, failed_reads) {

@@ -66,7 +66,7 @@ pub(crate) async fn run(options: &GroupsArgs) -> Result<()> {
             }
             drop(master);
             slave.told_of(slave.id).await;
-            times_ms.push(begun.elapsed().as_secs_f64() * 1e3);
+            times_ms.push((slave.told_at().expect("it was told") - begun).as_secs_f64() * 1e3);
             if with_leader {
                 cluster.start_all().await;
                 // Gives the brokers time to connect to the restarted replica.
@@ -74,7 +74,7 @@ pub(crate) async fn run(options: &GroupsArgs) -> Result<()> {
             }
         }
         let [median, max] = [0.5, 1.0].map(|share| report::percentile(times_ms.clone(), share));
-        let figures = format!("p50 {median:.0} ms, max {max:.0} ms");
+        let figures = format!("p50 {median:.1} ms, max {max:.1} ms");
         report::figure(&format!("{what} → the slave is told"), figures);
     }
     let groups = cluster.writer().groups().await?.value.groups;

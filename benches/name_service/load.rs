@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use signpost_local::random::Random;
 use signpost_local::usage::cpu_time;
-use signpost_testkit::report::{self, Rounds, StolenTime, percentile};
+use signpost_testkit::report::{self, Rounds, percentile};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -135,6 +135,8 @@ impl Lane {
 pub(crate) struct Compared {
     pub(crate) rates: Rounds,
     pub(crate) cpu_us: Rounds,
+    /// For each lane, the median of its rounds' p99.
+    pub(crate) p99_ms: Vec<f64>,
 }
 
 #[derive(Debug, Clone, Copy, clap::Args)]
@@ -157,7 +159,6 @@ pub(crate) async fn compare(options: RoundsArgs, mut lanes: Vec<Lane>) -> Result
     let mut latencies_ms = vec![(Vec::new(), Vec::new()); lanes.len()];
     let mut order: Vec<usize> = (0..lanes.len()).collect();
     let mut random = Random(ORDER_SEED);
-    let stolen = StolenTime::from_now();
     for _ in 0..options.rounds {
         // A server, such as a JVM, may keep working after its callers have stopped. So no lane
         // may always follow the same lane.
@@ -177,11 +178,12 @@ pub(crate) async fn compare(options: RoundsArgs, mut lanes: Vec<Lane>) -> Result
         cpu_us.keep(cpu);
     }
     rates.show_medians();
-    stolen.show();
+    let mut p99_ms = Vec::new();
     for (at, (name, (p50, p99))) in names.iter().zip(latencies_ms).enumerate() {
         let (p50, p99, cpu) = (report::median(p50), report::median(p99), cpu_us.median(at));
         let figures = format!("{p50:.2} ms, {p99:.2} ms, {cpu:.1} µs");
         report::figure(&format!("{name}: p50, p99, CPU of the servers for each"), figures);
+        p99_ms.push(p99);
     }
-    Ok(Compared { rates, cpu_us })
+    Ok(Compared { rates, cpu_us, p99_ms })
 }

@@ -11,7 +11,9 @@ use signpost_testkit::{report, requests};
 use crate::cluster::{self, BesideArgs};
 use crate::etcd::{Etcd, EtcdConnection, message};
 use crate::fixture::{self, BROKERS, TOPICS};
-use crate::load::{ClientConnection as _, Lane, RoundsArgs, compare, connect, open_callers};
+use crate::load::{
+    ClientConnection as _, Compared, Lane, RoundsArgs, compare, connect, open_callers,
+};
 use crate::registrations::{Registrant, all_at_once};
 use crate::server::{self, Job};
 use crate::support::security::Certificates;
@@ -65,11 +67,12 @@ pub(crate) async fn local(options: &LookupsArgs) -> Result<()> {
             lane.requests = in_flight;
             lanes.push(lane);
         }
-        let rates = compare(options.rounds, lanes).await?.rates;
+        let Compared { rates, p99_ms, .. } = compare(options.rounds, lanes).await?;
         if in_flight == 1 {
             report::at_least("signpost ÷ echo", rates.ratio(0, 1), 0.85);
         } else {
             report::at_least("signpost, lookups/s", rates.median(0), 500_000.0);
+            report::at_most("signpost, p99 in ms", p99_ms[0], 5.0);
             report::at_least("signpost ÷ echo", rates.ratio(0, 1), 0.25);
         }
         for (at, (name, ..)) in servers.iter().enumerate().skip(2) {

@@ -118,6 +118,7 @@ enum Scenario {
 async fn main() -> ExitCode {
     // Cargo appends its own flag for benchmark harnesses.
     let cli = Cli::parse_from(std::env::args_os().filter(|arg| arg != "--bench"));
+    support::process::raise_limit_on_open_files();
     let outcome = match cli.scenario.unwrap_or(Scenario::All) {
         Scenario::All => all().await,
         Scenario::Job { listen, json } => server::Job::run(listen, &json).await,
@@ -146,7 +147,7 @@ async fn all() -> Result<()> {
 }
 
 async fn measure(scenario: Scenario) -> Result<()> {
-    report::machine();
+    let _stolen = report::machine();
     // Whatever waits for the cluster panics when time is up, and the cluster then shows its logs.
     AssertUnwindSafe(run(scenario)).catch_unwind().await.map_err(|_| "it has panicked")?
 }

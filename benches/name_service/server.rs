@@ -1,5 +1,6 @@
 //! Servers in processes of their own, to be measured beside the replicas, and a crowd of waiting clients.
 
+use std::ffi::OsStr;
 use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -52,13 +53,20 @@ impl Server {
     }
 }
 
+/// A command whose process ends with the thread that starts it, also when the benchmark is killed.
+pub(crate) fn attached(program: impl AsRef<OsStr>) -> Command {
+    let mut command = Command::new("setpriv");
+    command.args(["--pdeathsig", "KILL", "--"]).arg(program);
+    command
+}
+
 /// Starts a stock name server with a heap of 512 MB.
 pub(crate) async fn stock() -> Result<Server> {
     let class_path = Version::Five.class_path().await;
     let started = Server::start("stock", "boot success", |address, dir| {
         let config = dir.join("namesrv.conf");
         fs::write(&config, format!("listenPort={}\n", address.port()))?;
-        let mut command = Command::new("java");
+        let mut command = attached("java");
         command
             .args(["-Xms512m", "-Xmx512m", &format!("-Duser.home={}", dir.display())])
             .args(["-cp", class_path, "org.apache.rocketmq.namesrv.NamesrvStartup", "-c"])
@@ -87,7 +95,7 @@ impl Job {
     /// Starts a child process that runs this job.
     pub(crate) async fn start(self) -> Result<Server> {
         let started = Server::start("job", STARTED, |address, _| {
-            let mut command = Command::new(std::env::current_exe()?);
+            let mut command = attached(std::env::current_exe()?);
             command.args(["job", &address.to_string(), &serde_json::to_string(&self)?]);
             Ok(command)
         });

@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use signpost_remoting::controller::{InSyncSet, MasterHeader};
 use signpost_remoting::{Client, ClientOptions, RemotingCommand, Reply, request, response};
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 use tokio_util::sync::DropGuard;
 
 use crate::requests::{answer_with, command};
@@ -43,6 +44,8 @@ pub struct GroupBroker {
 struct Notices {
     /// The master that the broker was last told of.
     master: Mutex<Option<MasterHeader>>,
+    /// When it was first told of that master.
+    told_at: Mutex<Option<Instant>>,
     are_refused: AtomicBool,
 }
 
@@ -52,7 +55,12 @@ impl Notices {
         if self.are_refused.load(Ordering::Relaxed) {
             return Reply::later(async { RemotingCommand::response(response::NO_PERMISSION) });
         }
-        *self.master.lock() = Some(MasterHeader::from_ext(&notice.ext).expect("a master"));
+        let (told, mut master) =
+            (MasterHeader::from_ext(&notice.ext).expect("a master"), self.master.lock());
+        if master.as_ref().is_none_or(|last| last.id != told.id) {
+            *self.told_at.lock() = Some(Instant::now());
+        }
+        *master = Some(told);
         if notice.is_oneway() {
             return Reply::Nothing;
         }
@@ -213,6 +221,11 @@ impl GroupBroker {
     /// The master that it was last told of.
     pub fn last_told(&self) -> Option<MasterHeader> {
         self.notices.master.lock().clone()
+    }
+
+    /// When it was first told of that master. This is exact, whereas [`Self::told_of`] polls.
+    pub fn told_at(&self) -> Option<Instant> {
+        *self.notices.told_at.lock()
     }
 
     /// Waits until it was told that this member is the master, and returns the master epoch.

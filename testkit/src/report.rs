@@ -2,8 +2,9 @@
 
 use std::fs;
 
-/// Prints the machine and its load, so that figures always come with that context.
-pub fn machine() {
+/// Prints the machine and its load, so that figures always come with that context. Keep the result until the run ends.
+#[must_use]
+pub fn machine() -> StolenTime {
     let cpuinfo = fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
     let model =
         cpuinfo.lines().find_map(|line| line.strip_prefix("model name")?.split(": ").nth(1));
@@ -13,22 +14,16 @@ pub fn machine() {
     let load = load.split(' ').next().unwrap_or_default();
     let (model, kernel) = (model.unwrap_or("unknown CPU"), kernel.trim());
     println!("machine: {cores} × {model}, Linux {kernel}, load before {load}");
+    StolenTime(stolen_and_all_ticks())
 }
 
-/// Measures how much processor time the host of a virtual machine gives to others. Stolen time slows a call
-/// more if it involves several processes, so it changes the ratios.
-pub struct StolenTime {
-    ticks: Option<(f64, f64)>,
-}
+/// Prints, when it is dropped, how much processor time the host of a virtual machine has given to others. Stolen time
+/// slows a call more if it involves several processes, so it changes the ratios.
+pub struct StolenTime(Option<(f64, f64)>);
 
-impl StolenTime {
-    pub fn from_now() -> Self {
-        Self { ticks: stolen_and_all_ticks() }
-    }
-
-    /// Shows the share so far, if the system tells it.
-    pub fn show(&self) {
-        if let Some((before, now)) = self.ticks.zip(stolen_and_all_ticks()) {
+impl Drop for StolenTime {
+    fn drop(&mut self) {
+        if let Some((before, now)) = self.0.zip(stolen_and_all_ticks()) {
             let percent = 100.0 * (now.0 - before.0) / (now.1 - before.1).max(1.0);
             figure("processor time that the host has stolen", format!("{percent:.1} %"));
         }
@@ -130,15 +125,14 @@ fn judged(what: &str, figure: f64, sign: &str, goal: f64, met: bool) {
     println!("  {what}: {} (goal {sign} {}: {verdict})", number(figure), number(goal));
 }
 
-/// Returns 0 if there are no values.
 pub fn median(values: impl IntoIterator<Item = f64>) -> f64 {
     percentile(values, 0.5)
 }
 
-/// The nearest-rank percentile for a `share` from 0 to 1. Returns 0 if there are no values.
+/// The nearest-rank percentile for a `share` from 0 to 1. Without values it is NaN, which meets no goal.
 pub fn percentile(values: impl IntoIterator<Item = f64>, share: f64) -> f64 {
     let mut values: Vec<f64> = values.into_iter().collect();
     values.sort_by(f64::total_cmp);
     let rank = (values.len() as f64 * share).ceil() as usize;
-    values.get(rank.max(1) - 1).copied().unwrap_or(0.0)
+    values.get(rank.max(1) - 1).copied().unwrap_or(f64::NAN)
 }

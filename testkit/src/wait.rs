@@ -54,19 +54,16 @@ pub fn wanted<T, E>(seen: Result<T, E>, is_wanted: impl Fn(&T) -> bool) -> Resul
     }
 }
 
-/// Calls `look` repeatedly during `span`, to check that something does not happen. Returns the number of calls.
-pub async fn throughout<F>(span: Duration, mut look: impl FnMut() -> F) -> u64
+/// Calls `look` repeatedly during `span`, to check that something does not happen.
+pub async fn throughout<F>(span: Duration, mut look: impl FnMut() -> F)
 where
     F: Future<Output = ()>,
 {
     let end = Instant::now() + span;
-    let mut looks = 0;
     while Instant::now() < end {
         look().await;
-        looks += 1;
         sleep(LOOK_INTERVAL).await;
     }
-    looks
 }
 
 /// Polls every millisecond until a condition holds, so that a test can act between two syncs of a disk.

@@ -50,7 +50,7 @@ const LAST_POWER_CUT: Range<Duration> =
 const REST_WITHIN: Duration = ELECTION_MAX.saturating_mul(10);
 
 /// This long after the last fault all replicas have the same state and answer linearizable reads. It exceeds `REST_WITHIN`,
-/// because a connection to a machine that lost its power must be found dead first. Each run counts how long it really took.
+/// because a connection to a machine that lost its power must be found dead first.
 const REST_AT_LAST: Duration = Duration::from_secs(20);
 
 /// Over slow links a removal may take longer than [`REFUSED`]: the grace, an entry's syncs, and this many messages in turn.
@@ -146,17 +146,33 @@ impl Running {
             self.work_until(WORK);
             self.faults.heal(&mut self.targets);
         }
-        if !self.comes_true(OPERATED_WITHIN, Faults::operators_are_done) {
-            return Err("an operator could not complete a change".into());
-        }
+        self.await_operators()?;
         self.rest("after the last fault", CLIENTS + 1);
         self.faults.cut_power(&mut self.targets);
         self.faults.heal(&mut self.targets);
         self.rest("after a power cut at rest", CLIENTS + 2);
         let count = |faults: &Faults| faults.group.as_ref().map(|group| group.logs().count());
-        let before = count(&self.faults);
-        if before.is_some() && !self.comes_true(REST_AT_LAST, |faults| count(faults) != before) {
-            return Err("the broker group acknowledges nothing, although all is well".into());
+        let (before, deadline) = (count(&self.faults), self.now() + REST_AT_LAST);
+        while before.is_some() && count(&self.faults) == before {
+            if self.now() > deadline {
+                return Err("the broker group acknowledges nothing, although all is well".into());
+            }
+            self.step();
+        }
+        Ok(())
+    }
+
+    /// Goes on until the operators have made their changes. They need a leader, so this wait must not hide a late election.
+    fn await_operators(&mut self) -> Result<(), &'static str> {
+        let (healed, mut was_led) = (self.now(), false);
+        while !self.faults.operators_are_done() {
+            was_led = was_led || self.targets.cluster.leader().is_some();
+            if !was_led && self.now() > healed + REST_WITHIN {
+                return Err("nobody leads ten election times after the last fault");
+            } else if self.now() > healed + OPERATED_WITHIN {
+                return Err("an operator could not complete a change");
+            }
+            self.step();
         }
         Ok(())
     }
@@ -191,15 +207,6 @@ impl Running {
     /// Reading the state of the replicas is too slow to do in every tick.
     fn is_time_to_look(&self) -> bool {
         self.now().as_millis().is_multiple_of(LOOK_EVERY_MS)
-    }
-
-    /// Goes on until something holds. Returns whether that was in time.
-    fn comes_true(&mut self, within: Duration, holds: impl Fn(&Faults) -> bool) -> bool {
-        let deadline = self.now() + within;
-        while !holds(&self.faults) && self.now() <= deadline {
-            self.step();
-        }
-        holds(&self.faults)
     }
 
     fn step(&mut self) {
@@ -259,7 +266,6 @@ impl Running {
             }
         };
         let (at, replicas) = (self.now(), self.targets.cluster.states());
-        self.targets.counters.add("seconds until rest", (at - begun).as_secs());
         let failed = failed.map(str::to_owned);
         self.convergences.push(Convergence { when: when.to_owned(), at, failed, replicas });
     }

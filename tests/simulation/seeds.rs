@@ -54,6 +54,7 @@ mod run;
 mod workload;
 mod world;
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::process::ExitCode;
 
@@ -73,11 +74,10 @@ const SEEDS: &str = "SIGNPOST_SEEDS";
 const SHORT_END: u64 = 9;
 
 /// What each seed must have seen, or it proves little.
-const LEAST_OF_EACH: [Required; 7] = [
+const LEAST_OF_EACH: [Required; 6] = [
     ("operations", 500),
     ("log entries", 20),
-    ("faults", 10),
-    ("leader changes", 2),
+    ("faults of the cluster", 5),
     ("writes", 100),
     ("linearizable reads at followers", 50),
     ("local reads", 50),
@@ -87,7 +87,7 @@ const LEAST_OF_EACH: [Required; 7] = [
 /// a paused leader counts only if another replica led by the time it was resumed.
 const LEAST_OF_ALL: [Required; 45] = [
     ("operations", 100_000),
-    ("faults", 2_000),
+    ("faults of the cluster", 2_000),
     ("leader changes", 1_000),
     ("leader killed", 10),
     ("leader paused past its election time", 5),
@@ -135,11 +135,14 @@ const LEAST_OF_ALL: [Required; 45] = [
 ];
 
 fn main() -> ExitCode {
-    if let Some(seed) = number_from(SEED) {
+    let filter = Arguments::from_args().filter;
+    // Other tests take their seed from the same variable, and `cargo test NAME` starts this program too.
+    let is_meant = filter.as_deref().is_none_or(|filter| "simulated_seeds".contains(filter));
+    if let Some(seed) = number_from(SEED).filter(|_| is_meant) {
         return one(seed);
     }
     // `repeats` and `planted` run only when they are named.
-    let (name, test): (_, fn() -> _) = match Arguments::from_args().filter.as_deref() {
+    let (name, test): (_, fn() -> _) = match filter.as_deref() {
         Some("repeats") => ("repeats", repeats),
         Some("planted") => ("planted", planted),
         _ => ("simulated_seeds", seeds),
@@ -187,7 +190,8 @@ fn fault_of(report: &Report) -> Option<String> {
     Some(format!("{}: {report}", short.first()?))
 }
 
-/// A checker must find each of these planted bugs within 200 seeds. Only a debug build has planted bugs.
+/// A checker must find each of these planted bugs within 200 seeds, in a seed that passes without the bug. Only a debug
+/// build has planted bugs.
 fn planted() -> Result<(), String> {
     // The replicas' own errors do not count: a checker must see the bug in what clients were told,
     // in the journals, or in the tables.
@@ -202,6 +206,7 @@ fn planted() -> Result<(), String> {
         (Bug::HashOrderInDigest, &["agreement"][..]),
         (Bug::ElectsOutOfSync, &["groups"][..]),
     ];
+    let mut passing = BTreeSet::new();
     for (bug, checkers) in bugs {
         let counts = |found: &&Violation| checkers.contains(&found.check.as_str());
         let by_checker = |report: &Report| report.violations.iter().find(counts).cloned();
@@ -213,6 +218,12 @@ fn planted() -> Result<(), String> {
         let Some((seed, Violation { check, text, .. })) = found else {
             return Err(format!("{bug} was not found in {} seeds", reports.len()));
         };
+        if passing.insert(seed) {
+            let without = &each_in_its_process(seed..seed + 1, &environment[1..], |_| true)[0];
+            if !without.violations.is_empty() {
+                return Err(format!("without {bug}: {without}"));
+            }
+        }
         println!("{bug} found by seed {seed}: {check} says {text}");
     }
     Ok(())

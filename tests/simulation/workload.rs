@@ -158,6 +158,7 @@ impl Client {
         let mut register = self.session.register(&names().topics, false);
         self.enlarge_at_times(&mut register);
         self.session.insist(RouteCommand::Register(register), backoff, registered_by).await
+            && self.session.settings.recorder.now() <= registered_by
             && self.session.audit(&names(), Duration::ZERO, read_by).await
     }
 

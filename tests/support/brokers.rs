@@ -1,5 +1,7 @@
 //! Registrations as tests make them.
 
+use std::time::Duration;
+
 use signpost_client::types::{BrokerEntry, Heartbeat, Registered, Registration, TopicConfig};
 use signpost_client::{
     BrokerIdentity, CallError, Client, LeaseKeeper, LeaseOptions, LeaseStatus, ReadMode,
@@ -94,7 +96,6 @@ pub(crate) async fn listed_until(
     until: Instant,
     after: &str,
 ) {
-    let interval = until.saturating_duration_since(Instant::now()) / 8;
     loop {
         let asked = Instant::now();
         let listed = listed(client).await;
@@ -105,6 +106,7 @@ pub(crate) async fn listed_until(
         let mine = listed.iter().find(|entry| entry.name == name);
         let (held, early) = (mine.map(|entry| entry.epoch), until - asked);
         assert_eq!(held, Some(epoch), "{name}: lost after {after}, {early:?} too early");
-        sleep_until(asked + interval).await;
+        // The reads come closer together towards the end, so that a lease that ends only a little early is noticed.
+        sleep_until(asked + (early / 4).max(Duration::from_millis(10))).await;
     }
 }

@@ -117,7 +117,7 @@ impl Cluster {
     }
 
     fn plan(settings: Settings, machine: MachineGuard) -> Self {
-        let dir = tempfile::tempdir().expect("a temporary directory");
+        let dir = tempfile::tempdir_in(&settings.directory).expect("a temporary directory");
         let options = settings.options.clone();
         let local = LocalCluster::new(&settings.program, dir.path(), options).expect("made");
         let replicas = 1..=settings.replicas;

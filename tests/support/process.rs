@@ -4,6 +4,7 @@ use std::path::Path;
 use std::process::{Command, ExitStatus};
 use std::time::Duration;
 
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use signpost_local::process;
 use signpost_testkit::wait::{PATIENCE, until_true};
 use tokio::time::timeout;
@@ -11,7 +12,7 @@ use tokio::time::timeout;
 /// How long a process may take to say something. Several JVMs that start at once share two cores.
 const SAID_WITHIN: Duration = Duration::from_secs(180);
 
-/// A running process. It is killed when this is dropped.
+/// A running process. When this is dropped, the process is killed, and a panic in its log fails the test.
 #[derive(Debug, derive_more::Deref, derive_more::DerefMut)]
 pub(crate) struct Process(pub(super) process::Process);
 
@@ -28,8 +29,9 @@ impl Process {
         Self::start(name, process::signpost(program, &[], &words), log)
     }
 
-    /// SIGKILL; returns when it is gone.
+    /// SIGKILL; returns when it is gone. Panics if it has already exited, so that the kill hides no crash.
     pub(crate) fn kill(&mut self) {
+        assert_eq!(self.0.exit_status(), None, "{} ended by itself", self.name());
         self.0.kill_blocking();
     }
 
@@ -84,6 +86,15 @@ impl Drop for Process {
     fn drop(&mut self) {
         if std::thread::panicking() {
             eprintln!("---- the end of {}'s log\n{}", self.name(), self.log_tail());
+        } else {
+            // A program may go on after one of its tasks has panicked.
+            let log = self.log();
+            assert_eq!(
+                log.lines().find(|line| line.contains("panicked at")),
+                None,
+                "{}",
+                self.name()
+            );
         }
     }
 }
@@ -92,4 +103,10 @@ impl Drop for Process {
 pub(crate) fn copy_directory(from: &Path, to: &Path) {
     let _ = std::fs::remove_dir_all(to);
     assert!(Command::new("cp").arg("-a").args([from, to]).status().expect("cp").success());
+}
+
+/// Lets this process and its children open more connections than many systems allow by default.
+pub(crate) fn raise_limit_on_open_files() {
+    let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
+    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).expect("up to the maximum");
 }

@@ -12,11 +12,16 @@ use super::security::Certificates;
 pub(crate) const CALM: [(&str, &str); 2] =
     [("election-timeout", "1s..2s"), ("heartbeat-interval", "200ms")];
 
+/// Benchmarks keep their data here, because `/tmp` is often in memory, where a sync costs nothing.
+pub(crate) const MEASURED_DISK: &str = env!("CARGO_TARGET_TMPDIR");
+
 #[derive(Debug, Clone)]
 pub(crate) struct Settings {
     pub(crate) replicas: u64,
     /// The program that replicas and brokers run.
     pub(crate) program: PathBuf,
+    /// Where the cluster's temporary directory is made.
+    pub(crate) directory: PathBuf,
     /// Whether the replicas write journals, and those and their logs are checked in the end.
     pub(crate) is_checked: bool,
     /// The options of all replicas.
@@ -34,6 +39,7 @@ impl Default for Settings {
         let settings = Self {
             replicas: 3,
             program: env!("CARGO_BIN_EXE_signpost").into(),
+            directory: std::env::temp_dir(),
             is_checked: true,
             options: options([("cluster-id", "test"), ("lease-ttl", "60s")]),
             environment: BTreeMap::new(),
@@ -69,7 +75,7 @@ impl Settings {
     pub(crate) fn measured() -> Self {
         let (usual, options) = (Self::default(), options([("cluster-id", "bench")]));
         let program = std::env::var_os("SIGNPOST_PROGRAM").map_or(usual.program, PathBuf::from);
-        Self { program, is_checked: false, options, ..usual }
+        Self { program, directory: MEASURED_DISK.into(), is_checked: false, options, ..usual }
     }
 
     /// With this time between two scans for overdue leases.

@@ -217,17 +217,33 @@ fn apply(content: &mut Vec<u8>, change: &Change) {
 
 fn apply_torn(content: &mut Vec<u8>, change: &Change, random: &mut Random) {
     let Change::Write { offset, bytes } = change else { return apply(content, change) };
-    for (number, sector) in bytes.chunks(SECTOR_BYTES).enumerate() {
+    // Sectors count from the start of the file, so even a short write may lie in two.
+    let mut offset = *offset;
+    let (first, rest) = bytes.split_at(bytes.len().min(SECTOR_BYTES - offset % SECTOR_BYTES));
+    for sector in std::iter::once(first).chain(rest.chunks(SECTOR_BYTES)) {
         if random.one_in(2) {
-            let offset = offset + number * SECTOR_BYTES;
             apply(content, &Change::Write { offset, bytes: sector.to_vec() });
         }
+        offset += sector.len();
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_short_write_is_torn_where_the_files_sectors_meet() {
+        let write = Change::Write { offset: SECTOR_BYTES - 1, bytes: vec![1, 2, 2] };
+        let mut random = Random(1);
+        let outcomes = (0..100).map(|_| {
+            let mut content = vec![0; SECTOR_BYTES + 2];
+            apply_torn(&mut content, &write, &mut random);
+            content.split_off(SECTOR_BYTES - 1)
+        });
+        let outcomes = Vec::from_iter(std::collections::BTreeSet::from_iter(outcomes));
+        assert_eq!(outcomes, [[0, 0, 0], [0, 2, 2], [1, 0, 0], [1, 2, 2]]);
+    }
 
     #[test]
     fn a_close_that_returns_late_does_not_take_another_thread_s_file() {

@@ -4,7 +4,6 @@ use std::fs;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use signpost_client::types::AccessMode;
 use signpost_client::{CallError, Client, ReadMode};
 use signpost_local::usage::resident_memory;
@@ -20,6 +19,7 @@ use super::{OPS, administered, set_mode};
 use crate::backup::on_replica;
 use crate::support::brokers::register;
 use crate::support::cluster::{Cluster, Settings};
+use crate::support::process::raise_limit_on_open_files;
 use crate::support::program::{Ended, run, signpost};
 use crate::support::security::Certificates;
 
@@ -76,12 +76,6 @@ async fn honest_reads(honest: &Client) -> Duration {
     }
     times.sort_unstable();
     times[CALLS * 99 / 100]
-}
-
-/// This process opens more connections than many systems allow by default.
-fn raise_limit_on_open_files() {
-    let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
-    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).expect("up to the maximum");
 }
 
 async fn client_hello(tls: &TlsClient) -> Vec<u8> {

@@ -56,6 +56,8 @@ const HALF_OPEN_FOR: Duration = Duration::from_secs(5);
 
 /// The pause between two replicas of a rolling restart.
 const ROLL_MS: (u64, u64) = (0, 500);
+/// A graceful stop that takes longer counts as a hang. It may wait 5 s for open requests.
+const STOPS_WITHIN: Duration = Duration::from_millis(5_500);
 
 /// In one run of [`GENTLE_EVERY`] the faults of the cluster are rare, clocks are right, and the mass-expiry brake never holds:
 /// the promises for steady times can be checked only if there are such times.
@@ -104,7 +106,7 @@ enum Course {
     /// The replicas in `left` are still to be restarted. One that is still `stopping` when the fault ends is killed.
     Rolling {
         left: Vec<NodeId>,
-        stopping: Option<NodeId>,
+        stopping: Option<(NodeId, Duration)>,
         next: Duration,
     },
 }
@@ -216,6 +218,7 @@ impl Faults {
         let (from, to) = kind.holds_ms();
         let until = now + self.random.millis(from, to);
         targets.counters.add_fault(kind.name());
+        targets.counters.add("faults of the cluster", 1);
         self.active = Some(Active { kind, until, course, leader });
         tracing::info!(fault = kind.name(), ?leader, "fault begins");
     }
@@ -233,7 +236,8 @@ impl Faults {
             counters.add(effect, 1);
         }
         match course {
-            Course::Rolling { stopping: Some(id), .. } => {
+            Course::Rolling { stopping: Some((id, since)), .. } => {
+                assert!(world.now() < since + STOPS_WITHIN, "replica {id} hangs while it stops");
                 world.kill(id, Death::Killed);
                 cluster.restart(world, id);
             }
@@ -267,14 +271,14 @@ impl Faults {
                 }
             }
             Course::Rolling { left, stopping, next } => {
-                if let Some(id) = stopping.take_if(|id| !world.is_alive(*id)) {
+                if let Some((id, _)) = stopping.take_if(|(id, _)| !world.is_alive(*id)) {
                     counters.add("graceful stops", 1);
                     cluster.restart(world, id);
                     *next = now + self.random.millis(ROLL_MS.0, ROLL_MS.1);
                 } else if stopping.is_none() && *next <= now {
-                    *stopping = left.pop();
+                    *stopping = left.pop().map(|id| (id, now));
                     match *stopping {
-                        Some(id) => cluster.stop(id),
+                        Some((id, _)) => cluster.stop(id),
                         None => active.until = now,
                     }
                 }
