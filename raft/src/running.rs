@@ -56,9 +56,14 @@ impl RunningReplica {
         self.core.store.size_bytes()
     }
 
+    /// Hands the leadership to another voter, if this replica leads. The replica goes on as a follower.
+    pub async fn hand_over(&self) {
+        leadership::hand_over(&self.core).await;
+    }
+
     /// Stops the replica in order: it hands over its leadership, then stops serving peers, and closes its disk.
     pub async fn shutdown(&self) {
-        leadership::hand_over(&self.core).await;
+        self.hand_over().await;
         self.core.stop.cancel();
         // Openraft logs an error for each request of a peer that arrives after its end.
         self.core.serving.close();

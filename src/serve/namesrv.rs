@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
+use futures_util::future::OptionFuture;
 use signpost_namesrv::config::{
     BrakeConfig, DEFAULT_ELECTION_TIMEOUT, Limits, RemotingConfig, Timings,
 };
@@ -234,7 +235,10 @@ pub(crate) async fn run(options: &NamesrvArgs) -> Result<u8, Failure> {
         }
     };
     let patience = if end.is_ok() { Duration::MAX } else { FAILED_DRAIN };
-    if timeout(patience, endpoints).await.is_err() {
+    // This replica refuses all writes now. If it went on leading, one slow client would hold up the whole cluster.
+    let handover = OptionFuture::from(end.is_ok().then(|| replica.hand_over()));
+    let (drained, _) = tokio::join!(timeout(patience, endpoints), handover);
+    if drained.is_err() {
         tracing::debug!("clients are cut off: this replica has no answers any more");
     }
     replica.shutdown().await;

@@ -108,6 +108,7 @@ impl Node {
         }
         closing.cancel();
         service.shutdown().await;
+        replica.hand_over().await;
         http.await.map_err(|error| error.to_string())?;
         stock.await.map_err(|error| error.to_string())?;
         replica.shutdown().await;

@@ -5,7 +5,7 @@
 
 use std::net::SocketAddr;
 use std::pin::pin;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -20,6 +20,7 @@ use smart_default::SmartDefault;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::client_connection::ClientConnection;
@@ -41,6 +42,10 @@ pub struct ServeLimits {
     /// after at least this time, and at most twice this time.
     #[default(30_000)]
     pub header_read_ms: u64,
+    /// How long an idle connection stays open after the shutdown has begun. A request may be on its way, and without an
+    /// answer its sender cannot know that nothing was done.
+    #[default(100)]
+    pub last_request_ms: u64,
     /// How long requests in flight may continue after the shutdown has begun.
     #[default(10_000)]
     pub drain_ms: u64,
@@ -84,13 +89,13 @@ pub async fn serve<L: Listener<Addr = SocketAddr>>(
         let (peer, tls, port_needs_tls) = (Some(peer), io.peer(), security.needs_tls());
         let client = ClientConnection { peer, tls, port_needs_tls, heartbeat_id: OnceLock::new() };
         let (api, client) = (api.clone(), Arc::new(client));
-        let (in_flight, traffic) = Default::default();
-        let connection = ServedConnection { api, client, slot, in_flight, traffic };
+        let (in_flight, is_closing, traffic) = Default::default();
+        let connection = ServedConnection { api, client, slot, in_flight, is_closing, traffic };
         connections.spawn(drive(io, Arc::new(connection), limits.clone(), shutdown.child_token()));
     }
     drop(listener);
     let drained = async { while connections.join_next().await.is_some() {} };
-    if tokio::time::timeout(Duration::from_millis(limits.drain_ms), drained).await.is_err() {
+    if timeout(Duration::from_millis(limits.drain_ms), drained).await.is_err() {
         let open = connections.len();
         tracing::warn!(connections = open, "cut the requests that did not end in time");
         connections.shutdown().await;
@@ -104,6 +109,8 @@ struct ServedConnection {
     slot: ConnectionSlot,
     /// Requests that are being answered.
     in_flight: AtomicUsize,
+    /// The shutdown has begun, so the next answer is the last.
+    is_closing: AtomicBool,
     traffic: Arc<Traffic>,
 }
 
@@ -142,8 +149,14 @@ async fn drive(
             return;
         }
         () = shutdown.cancelled() => {
-            connection.as_mut().graceful_shutdown();
-            connection.await
+            served.is_closing.store(true, Ordering::Relaxed);
+            match timeout(Duration::from_millis(limits.last_request_ms), connection.as_mut()).await {
+                Ok(ended) => ended,
+                Err(_) => {
+                    connection.as_mut().graceful_shutdown();
+                    connection.await
+                }
+            }
         }
     };
     if let Err(error) = ended {
@@ -155,13 +168,16 @@ impl ServedConnection {
     async fn answer(&self, request: hyper::Request<Incoming>) -> Response {
         self.in_flight.fetch_add(1, Ordering::Relaxed);
         let has_body = !request.body().is_end_stream();
-        let response = if self.slot.is_extra() {
+        let mut response = if self.slot.is_extra() {
             self.answer_beyond_the_limit(request).await
         } else {
             self.api.answer(request, &self.client).await
         };
         let is_upload_refused = has_body && !response.status().is_success();
         self.traffic.is_upload_refused.store(is_upload_refused, Ordering::Relaxed);
+        if self.is_closing.load(Ordering::Relaxed) {
+            response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+        }
         self.in_flight.fetch_sub(1, Ordering::Relaxed);
         response
     }
@@ -191,7 +207,7 @@ impl ServedConnection {
             let seen = self.traffic.writes.load(Ordering::Relaxed);
             let is_extra = self.slot.is_extra();
             let interval = if is_extra { EXTRA_IDLE_MAX.min(idle_max) } else { idle_max };
-            tokio::time::sleep(interval).await;
+            sleep(interval).await;
             let has_written = self.traffic.writes.load(Ordering::Relaxed) != seen;
             if !has_written && self.in_flight.load(Ordering::Relaxed) == 0 {
                 return;

@@ -61,6 +61,8 @@ pub(crate) async fn send(stream: &mut (impl AsyncWrite + Unpin), text: &str) {
 }
 
 const GET: &str = "GET /v1/topics HTTP/1.1\r\nhost: x\r\n\r\n";
+const PUT: &str = "PUT /v1/kv/N/K HTTP/1.1\r\nhost: x\r\ncontent-type: application/json\r\n\
+    signpost-deadline-ms: 60000\r\ncontent-length: 13\r\n\r\n{\"value\":\"v\"}";
 
 /// Reads until the text that has come contains `word`, or the peer closes.
 pub(crate) async fn hear(stream: &mut (impl AsyncRead + Unpin), word: &str) -> String {
@@ -249,12 +251,27 @@ async fn a_stop_ends_waits_and_closes_idle_connections() {
 }
 
 #[tokio::test]
+async fn a_write_that_was_on_its_way_at_a_stop_is_refused_and_not_left_unanswered() {
+    let (last_request_ms, drain_ms) = (60_000, 60_000);
+    let served = serving(ServeLimits { last_request_ms, drain_ms, ..ServeLimits::default() }).await;
+    let mut idle = served.sent(GET).await;
+    is_answered(&mut idle).await;
+    served.stop.cancel();
+    served.api.service.shutdown().await;
+    until_true("the listener closes", || std::net::TcpStream::connect(&served.address).is_err())
+        .await;
+    send(&mut idle, PUT).await;
+    let heard = hear_all(&mut idle).await;
+    assert!(heard.starts_with("HTTP/1.1 503") && heard.contains("stopping"), "{heard}");
+    assert!(heard.contains("connection: close"), "{heard}");
+    served.end().await;
+}
+
+#[tokio::test]
 async fn what_does_not_end_is_cut_after_the_drain() {
     let served = serving(ServeLimits { drain_ms: 200, ..ServeLimits::default() }).await;
     served.api.log.set_proposals(signpost_namesrv::fake_log::Proposals::Hold);
-    let request = "PUT /v1/kv/N/K HTTP/1.1\r\nhost: x\r\ncontent-type: application/json\r\n\
-        signpost-deadline-ms: 60000\r\ncontent-length: 13\r\n\r\n{\"value\":\"v\"}";
-    let mut hung = served.sent(request).await;
+    let mut hung = served.sent(PUT).await;
     until_true("it is proposed", || served.api.log.held() > 0).await;
     served.end().await;
     assert_eq!(hear_all(&mut hung).await, "");
