@@ -55,7 +55,7 @@ pub(crate) struct Clock {
 impl Clock {
     /// Continues from the count in the file. If the file is missing or damaged, the count starts again.
     pub(crate) fn open(path: PathBuf) -> io::Result<Self> {
-        let line = durable::if_found(std::fs::read(&path))?;
+        let line = durable::if_found(fs_err::read(&path))?;
         let kept = line.as_deref().and_then(durable::read_line);
         if line.is_some() && kept.is_none() {
             let path = path.display();

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use signpost_client::{BrokerIdentity, Incarnations};
 
 use crate::config::BrokerConfig;
-use crate::{durable, table_file};
+use crate::{durable, store, table_file};
 
 /// This many former incarnations are remembered.
 const FORMER_MAX: usize = 16;
@@ -27,7 +27,7 @@ pub enum DataDirError {
     /// It belongs to another broker.
     #[error(
         "{path} belongs to broker {theirs}, not to {ours}: use that broker's cluster and name, or \
-         another directory"
+         another directory. If it holds no messages that you need, you can empty it"
     )]
     OtherBroker {
         /// The directory.
@@ -37,6 +37,12 @@ pub enum DataDirError {
         /// `cluster/name/id` of this broker.
         ours: String,
     },
+    /// It holds the messages of another program.
+    #[error(
+        "{0} has no identity.json, and looks like the store of an Apache RocketMQ broker, which this broker cannot \
+         open: give it a directory of its own. If this is a part of a Signpost broker's directory, copy all of that"
+    )]
+    ForeignStore(PathBuf),
     /// It belongs to a member of a group. Running alone, the broker would acknowledge messages that the master never gets.
     #[error(
         "{path} belongs to member {id} of a broker group: add --replicate. To go on without the \
@@ -97,7 +103,13 @@ impl DataDir {
         durable::create_directory(path).map_err(|error| io_error(path, error))?;
         let lock = lock_file(path)?;
         let file = path.join("identity.json");
-        let mut identity = read(&file)?.unwrap_or_else(|| Identity {
+        let stored = read(&file)?;
+        // Once the identity is written, a start would take that log for its own, and erase it.
+        let unreadable = |error| io_error(path, io::Error::other(error));
+        if stored.is_none() && store::is_foreign(path).map_err(unreadable)? {
+            return Err(DataDirError::ForeignStore(path.clone()));
+        }
+        let mut identity = stored.unwrap_or_else(|| Identity {
             cluster: config.cluster.clone(),
             name: config.name.clone(),
             id: config.id,
@@ -185,7 +197,7 @@ fn read(file: &Path) -> Result<Option<Identity>, DataDirError> {
     let identity = text.map(|text| serde_json::from_slice(&text)).transpose();
     identity.map_err(|error| {
         let why =
-            format!("{error}; repair or restore it, because the commit log needs its `logId`");
+            format!("{error}; repair or restore it, because the commit log needs its `logId`. If this broker was never in a group, you can move the file away: the next start then prints that `logId`");
         io_error(file, io::Error::new(io::ErrorKind::InvalidData, why))
     })
 }
@@ -253,6 +265,30 @@ mod tests {
         assert_eq!(replicating().broker().id, 0, "it asks for a new id");
         replicating().become_member(1).unwrap();
         assert!(matches!(open(&[]), Err(DataDirError::Member { id: 1, .. })));
+    }
+
+    #[tokio::test]
+    async fn the_store_of_a_stock_broker_is_refused_but_not_a_log_that_has_lost_its_identity() {
+        let directory = tempfile::tempdir().unwrap();
+        let config = BrokerConfig { data_dir: directory.path().into(), ..config(&[]) };
+        let (ours, _) = store::Store::open(directory.path(), store::tests::OPTIONS).unwrap();
+        ours.append(vec![store::tests::message(0)]).unwrap().await.unwrap();
+        ours.close();
+        let segment = directory.path().join(format!("commitlog/{:020}", 0));
+        let whole = std::fs::read(&segment).unwrap();
+        // The same message without its commit mark.
+        std::fs::write(&segment, &whole[..store::tests::message(0).encoded_bytes()]).unwrap();
+        for _ in 0..2 {
+            assert!(matches!(DataDir::open(&config, 1), Err(DataDirError::ForeignStore(_))));
+        }
+        std::fs::write(&segment, whole).unwrap();
+        DataDir::open(&config, 1).unwrap();
+
+        // A stock broker may have its log elsewhere.
+        let config = BrokerConfig { data_dir: directory.path().join("stock"), ..config };
+        std::fs::create_dir_all(config.data_dir.join("config")).unwrap();
+        std::fs::write(config.data_dir.join("config/topics.json"), "{}").unwrap();
+        assert!(matches!(DataDir::open(&config, 1), Err(DataDirError::ForeignStore(_))));
     }
 
     #[test]

@@ -1,9 +1,9 @@
 //! Small files that are replaced atomically, even across a crash, and lines with a checksum.
 
-use std::fs::File;
 use std::io::{self, Write as _};
 use std::path::Path;
 
+use fs_err::File;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -20,7 +20,7 @@ pub(crate) fn write_file(path: &Path, content: &[u8]) -> io::Result<()> {
     file.write_all(content)?;
     file.sync_all()?;
     drop(file);
-    std::fs::rename(&beside, path)?;
+    fs_err::rename(&beside, path)?;
     sync_directory(directory)
 }
 
@@ -33,7 +33,7 @@ pub(crate) fn create_directory(path: &Path) -> io::Result<()> {
     if let Some(above) = above {
         create_directory(above)?;
     }
-    match std::fs::create_dir(path) {
+    match fs_err::create_dir(path) {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
         _ => {}
     }

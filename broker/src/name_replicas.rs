@@ -10,7 +10,7 @@ use signpost_client::Client;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
-use crate::table_file;
+use crate::{durable, table_file};
 
 /// How often the client's list of replicas is compared with the file.
 const LOOK_INTERVAL: Duration = Duration::from_secs(5);
@@ -28,7 +28,12 @@ struct ReplicaList {
 
 /// Tells the client of the replicas that were known before the restart. The future keeps the file up to date, for ever.
 pub(crate) fn remember(path: PathBuf, client: Client) -> io::Result<impl Future<Output = ()>> {
-    let mut on_disk: ReplicaList = table_file::read(&path, "list of the name cluster's replicas")?;
+    let text = durable::if_found(fs_err::read(&path))?;
+    let stored = text.map(|text| serde_json::from_slice(&text)).transpose();
+    let stored = stored.inspect_err(|error| {
+        tracing::warn!(%error, path = %path.display(), "ignored a damaged list of replicas");
+    });
+    let mut on_disk: ReplicaList = stored.ok().flatten().unwrap_or_default();
     let given = client.replicas();
     // A broker that was given other replicas is meant to join another cluster. It must not return to the former cluster
     // when the new one cannot be reached.
@@ -77,5 +82,8 @@ mod tests {
             drop(remember(path.clone(), client.clone()).unwrap());
             assert_eq!(client.replicas(), known);
         }
+        std::fs::write(&path, "").unwrap();
+        let client = Client::new(["a:1"], Options::default()).unwrap();
+        assert!(remember(path, client).is_ok(), "a damaged list does not prevent the start");
     }
 }

@@ -20,7 +20,7 @@ pub(crate) struct RequiredTables<'a> {
 impl<'a> RequiredTables<'a> {
     /// Fails if a required table of this data directory is missing.
     pub(crate) fn check(directory: &'a Path) -> io::Result<Self> {
-        let stored = durable::if_found(std::fs::read(directory.join(FILE)))?.unwrap_or_default();
+        let stored = durable::if_found(fs_err::read(directory.join(FILE)))?.unwrap_or_default();
         let stored = String::from_utf8_lossy(&stored).into_owned();
         let mut tables = stored.lines().map(|name| directory.join(name));
         if let Some(table) = tables.find(|table| matches!(table.try_exists(), Ok(false))) {

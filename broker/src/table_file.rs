@@ -7,11 +7,11 @@
 //! line may be torn: then its change was never acknowledged.
 
 use std::collections::BTreeMap;
-use std::fs::File;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use fs_err::File;
 use parking_lot::{RwLock, RwLockReadGuard};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -296,7 +296,7 @@ fn begin_changes(path: &Path) -> io::Result<File> {
 
 /// Brings a table up to date with the changes that were made since it was written. Returns their size in bytes.
 fn take_changes<T: Table>(table: &mut T, path: &Path) -> io::Result<u64> {
-    let bytes = durable::if_found(std::fs::read(path))?.unwrap_or_default();
+    let bytes = durable::if_found(fs_err::read(path))?.unwrap_or_default();
     let mut torn = None;
     for (number, line) in (1..).zip(bytes.split_inclusive(|byte| *byte == b'\n')) {
         match (durable::read_line::<Change<T>>(line), torn) {
@@ -324,7 +324,7 @@ fn take_changes<T: Table>(table: &mut T, path: &Path) -> io::Result<u64> {
 
 /// Reads a table; the empty one if there is no file.
 pub(crate) fn read<T: Default + DeserializeOwned>(path: &Path, what: &str) -> io::Result<T> {
-    let Some(text) = durable::if_found(std::fs::read(path))? else { return Ok(T::default()) };
+    let Some(text) = durable::if_found(fs_err::read(path))? else { return Ok(T::default()) };
     serde_json::from_slice(&text).map_err(|error| {
         let (shown, advice) = (path.display(), give_up(path));
         let what = format!("{shown} is not a {what} ({error}): repair or restore it. {advice}");

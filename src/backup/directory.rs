@@ -34,7 +34,7 @@ pub(super) struct StoppedDirectory<'d> {
 
 impl<'d> StoppedDirectory<'d> {
     pub(super) fn lock(dir: &'d Path) -> Result<Self, Failure> {
-        let file = File::open(dir.join(RAFT_DIR).join(LOCKED_FILE));
+        let file = fs_err::File::open(dir.join(RAFT_DIR).join(LOCKED_FILE)).map(File::from);
         let file = file.map_err(|error| match error.kind() {
             io::ErrorKind::NotFound if dir.join(LOCKED_FILE).is_file() => about(
                 dir,
@@ -58,7 +58,7 @@ impl<'d> StoppedDirectory<'d> {
     /// Copies the replica's data to a directory below `scratch`, and reads the copy.
     pub(super) fn read(&self, scratch: &Path) -> Result<(Backup, StoppedReplica), Failure> {
         let read = || {
-            // Inside `RAFT_DIR` the copy would itself be copied, until the disk is full.
+            // The data that is read must stay as it is.
             if scratch.canonicalize()?.starts_with(self.dir.join(RAFT_DIR).canonicalize()?) {
                 return Err(io::Error::other(
                     "a backup cannot be saved among the files that it is read from",
@@ -88,6 +88,7 @@ impl<'d> StoppedDirectory<'d> {
         cluster: &NewCluster,
         backup: &Backup,
     ) -> Result<PathBuf, Failure> {
+        check_replaceable(self.dir)?;
         let in_dir = |error: io::Error| about(self.dir, error);
         let raft = self.dir.join(RAFT_DIR);
         let kept = self.data_before(cluster.uuid());
@@ -111,6 +112,7 @@ impl<'d> StoppedDirectory<'d> {
 
 /// Checks that no replica has used this data directory. It need not exist.
 pub(super) fn check_unused(dir: &Path) -> Result<(), Failure> {
+    check_replaceable(dir)?;
     match fs::read_dir(dir.join(RAFT_DIR)).map(|mut entries| entries.next().is_some()) {
         Ok(true) => Err(about(
             dir,
@@ -172,19 +174,29 @@ where
     })
 }
 
+/// Copies the files of a disk.
 fn copy(from: &Path, to: &Path) -> io::Result<()> {
-    for entry in fs::read_dir(from)? {
-        let entry = entry?;
-        let (from, to) = (entry.path(), to.join(entry.file_name()));
-        if entry.file_type()?.is_dir() {
-            fs::create_dir(&to)?;
-            copy(&from, &to)?;
+    for path in SledDisk::contents(from)? {
+        let copied = to.join(path.strip_prefix(from).map_err(io::Error::other)?);
+        if path.is_dir() {
+            fs::create_dir(copied)?;
         } else {
             // `fs::copy` would keep a file read-only.
-            io::copy(&mut File::open(from)?, &mut File::create(to)?)?;
+            io::copy(&mut fs_err::File::open(path)?, &mut File::create(copied)?)?;
         }
     }
     Ok(())
+}
+
+/// Checks that a rename can replace `RAFT_DIR`, and that the new data would be on the same volume.
+fn check_replaceable(dir: &Path) -> Result<(), Failure> {
+    match (dir.metadata(), dir.join(RAFT_DIR).symlink_metadata()) {
+        (Ok(outer), Ok(raft)) if raft.is_symlink() || raft.dev() != outer.dev() => Err(about(
+            dir,
+            "`raft` in it is a link or a mount point, which cannot be replaced: link or mount the whole data directory instead",
+        )),
+        _ => Ok(()),
+    }
 }
 
 /// Gives a directory and all in it to this user and group, if any, and makes it durable.

@@ -95,9 +95,11 @@ pub(crate) async fn run(options: &BrokerArgs) -> Result<u8, Failure> {
     let mut broker = started.map_err(|error| match error {
         StartError::Config(_)
         | StartError::Namesrv(_)
-        | StartError::DataDir(DataDirError::OtherBroker { .. } | DataDirError::Member { .. }) => {
-            Failure::usage(error)
-        }
+        | StartError::DataDir(
+            DataDirError::OtherBroker { .. }
+            | DataDirError::Member { .. }
+            | DataDirError::ForeignStore(_),
+        ) => Failure::usage(error),
         StartError::Store(StoreError::Damaged { .. } | StoreError::OtherLog { .. }) => {
             Failure::cannot_go_on(error)
         }

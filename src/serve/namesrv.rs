@@ -152,6 +152,11 @@ pub(crate) async fn run(options: &NamesrvArgs) -> Result<u8, Failure> {
 
     let dir = options.data_dir.display();
     let in_dir = |error| Failure::failed(format!("data directory {dir}: {error}"));
+    let is_raft_dir = SledDisk::files(&options.data_dir).iter().all(|file| file.exists());
+    if is_raft_dir && !options.data_dir.join(RAFT_DIR).exists() {
+        let why = "is a part of a data directory: name the directory that holds it as `raft`";
+        return Err(Failure::usage(format!("--data-dir {dir} {why}")));
+    }
     std::fs::create_dir_all(&options.data_dir).map_err(in_dir)?;
     let token = http::admin_token(&options.data_dir).map_err(in_dir)?;
     // All ports are bound before the disk is opened, so a second start with the same options fails here with a clear error.

@@ -242,8 +242,13 @@ impl Derived {
                         && (!is_last || entry.physical_offset == last_physical)
                 })),
             };
-            if !is_right(written - 1)? || !is_right(min)? {
-                return Ok(Some(format!("{topic}/{queue_id}")));
+            // One entry of each file is read, so that a missing file is noticed.
+            let in_each_file =
+                (min..written).step_by((self.queue_file_bytes / ENTRY_BYTES) as usize);
+            for offset in in_each_file.chain([written - 1]) {
+                if !is_right(offset)? {
+                    return Ok(Some(format!("{topic}/{queue_id}")));
+                }
             }
         }
         Ok(None)

@@ -3,12 +3,13 @@
 //! All names are relative to the data directory. Most files are numbered: their name is the offset at which they begin,
 //! in 20 digits, as with RocketMQ.
 
-use std::fs::{DirEntry, File, OpenOptions};
-use std::io;
+use std::fs::File;
+use std::io::{self, ErrorKind};
 use std::os::unix::fs::{FileExt, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use fs_err::{DirEntry, OpenOptions};
 use rustix::fs::{Advice, FallocateFlags, fadvise, fallocate};
 use rustix::io::Errno;
 
@@ -38,7 +39,7 @@ pub(crate) trait Disk: Send + Sync + 'static {
     fn create(&self, directory: &str, start: u64, space: Space) -> io::Result<FileHandle>;
     /// Removes a numbered file, if it exists. It does not come back after a crash.
     fn remove(&self, directory: &str, start: u64) -> io::Result<()>;
-    /// Removes an empty directory, if it exists.
+    /// Removes a directory without numbered files, if it exists. It may stay if it holds other files.
     fn remove_directory(&self, directory: &str) -> io::Result<()>;
     /// The content of a small file, if it exists.
     fn read(&self, name: &str) -> io::Result<Option<Vec<u8>>>;
@@ -71,7 +72,7 @@ pub(crate) trait DiskFile: FileExt + Send + Sync + 'static {
             match self.read_at(&mut buffer[filled..], position + filled as u64) {
                 Ok(0) => break,
                 Ok(read) => filled += read,
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) if error.kind() == ErrorKind::Interrupted => {}
                 Err(error) => return Err(error),
             }
         }
@@ -102,7 +103,7 @@ impl FileDisk {
 
     /// The entries of a directory; empty if there is no such directory.
     fn entries(&self, directory: &str) -> io::Result<Vec<DirEntry>> {
-        if_found(std::fs::read_dir(self.root.join(directory)))?.into_iter().flatten().collect()
+        if_found(fs_err::read_dir(self.root.join(directory)))?.into_iter().flatten().collect()
     }
 
     fn path(&self, directory: &str, start: u64) -> PathBuf {
@@ -127,7 +128,8 @@ impl Disk for FileDisk {
     fn directories(&self, directory: &str) -> io::Result<Vec<String>> {
         let mut names = Vec::new();
         for entry in self.entries(directory)? {
-            if entry.file_type()?.is_dir() {
+            // The root of a file system has `lost+found`, which only its administrator may read.
+            if entry.file_type()?.is_dir() && entry.file_name() != "lost+found" {
                 names.extend(entry.file_name().into_string().ok());
             }
         }
@@ -136,7 +138,7 @@ impl Disk for FileDisk {
 
     fn open(&self, directory: &str, start: u64) -> io::Result<FileHandle> {
         let file = OpenOptions::new().read(true).write(true).open(self.path(directory, start))?;
-        Ok(Arc::new(file))
+        Ok(Arc::new(file.into_file()))
     }
 
     fn create(&self, directory: &str, start: u64, space: Space) -> io::Result<FileHandle> {
@@ -144,7 +146,8 @@ impl Disk for FileDisk {
         let directory = self.root.join(directory);
         durable::create_directory(&directory)?;
         let mut options = OpenOptions::new();
-        let file = options.read(true).write(true).create(true).truncate(true).open(&path)?;
+        let file =
+            options.read(true).write(true).create(true).truncate(true).open(&path)?.into_file();
         let made = match space {
             Space::Reserved(bytes) => reserve(&file, bytes),
             Space::Sparse(bytes) => file.set_len(bytes),
@@ -157,7 +160,7 @@ impl Disk for FileDisk {
     }
 
     fn remove(&self, directory: &str, start: u64) -> io::Result<()> {
-        match if_found(std::fs::remove_file(self.path(directory, start)))? {
+        match if_found(fs_err::remove_file(self.path(directory, start)))? {
             Some(()) => durable::sync_directory(&self.root.join(directory)),
             None => Ok(()),
         }
@@ -165,14 +168,21 @@ impl Disk for FileDisk {
 
     fn remove_directory(&self, directory: &str) -> io::Result<()> {
         let path = self.root.join(directory);
-        match (if_found(std::fs::remove_dir(&path))?, path.parent()) {
-            (Some(()), Some(above)) => durable::sync_directory(above),
-            _ => Ok(()),
+        // Somebody has put a file into it, or has made it a link or a mount point.
+        let harmless =
+            [ErrorKind::DirectoryNotEmpty, ErrorKind::NotADirectory, ErrorKind::ResourceBusy];
+        match (if_found(fs_err::remove_dir(&path)), path.parent()) {
+            (Ok(Some(())), Some(above)) => durable::sync_directory(above),
+            (Err(error), _) if harmless.contains(&error.kind()) => {
+                tracing::warn!(%error, "a directory that is not needed stays");
+                Ok(())
+            }
+            (removed, _) => removed.map(drop),
         }
     }
 
     fn read(&self, name: &str) -> io::Result<Option<Vec<u8>>> {
-        if_found(std::fs::read(self.root.join(name)))
+        if_found(fs_err::read(self.root.join(name)))
     }
 
     fn replace(&self, name: &str, content: &[u8]) -> io::Result<()> {

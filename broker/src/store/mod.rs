@@ -78,6 +78,7 @@ use retention::Ages;
 use writer::WriterCommand;
 
 pub use error::StoreError;
+pub(crate) use open::is_foreign;
 pub use open::{Recovery, StoreOptions, read_all};
 pub use own::bare_message;
 pub(crate) use own::{COMMIT_MARK_TOPIC, DELETION_TOPIC, QUEUE_ENDS_TOPIC};

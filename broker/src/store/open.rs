@@ -20,7 +20,9 @@ use super::disk::{Disk, FileDisk};
 use super::flush::{FatalError, Flush, SyncProgress};
 use super::own::{self, Kind};
 use super::read::Reader;
-use super::recovery::{Refusal, first_offset, replay, require_message_at};
+use super::recovery::{
+    Refusal, first_offset, has_unmarked_start, replay, require_log, require_message_at,
+};
 use super::replica_file::ReplicaFile;
 use super::retention::{AGES_FILE, Ages, Retention};
 use super::segment::{self, Segment, create, cut_log};
@@ -49,6 +51,7 @@ pub struct StoreOptions {
     /// 300,000.
     pub queue_file_entries: u32,
     /// The entries of an index file. This number must not change, either. The file that is being filled is in memory.
+    /// It must exceed the keys of one message, about 16,000 at most, because a file is named after its first message.
     pub index_entries: u32,
     /// How long messages stay.
     pub retention: Retention,
@@ -200,10 +203,14 @@ fn load_or_clear(derived: &Derived) -> Result<bool, StoreError> {
         return Ok(false);
     }
     let log_min = first_offset(disk)?;
-    if !disk.directories(QUEUES_DIRECTORY).context(what)?.is_empty() {
-        // A rebuild first removes the queues' files. If the log is damaged the start is refused, and these files must
-        // stay, so that an operator who has moved the checkpoint away can put it back.
-        replay(disk, derived.options.log_id, log_min, log_min, &mut |_, _| Ok(()))?;
+    // A rebuild first removes the checkpoint and the queues' files. If the log is damaged the start is refused, and
+    // these must stay, so that an operator can put back what was moved away.
+    let checkpointed = derived.queues.read().log();
+    if checkpointed.end > 0 {
+        let start = checkpointed.start.min(log_min);
+        require_log(disk, derived.options.log_id, start..checkpointed.end)?;
+    } else if !disk.directories(QUEUES_DIRECTORY).context(what)?.is_empty() {
+        require_log(disk, derived.options.log_id, log_min..log_min)?;
     }
     derived.clear(log_min).context(what)?;
     Ok(true)
@@ -271,6 +278,13 @@ fn spawn(
     };
     let thread = std::thread::Builder::new().name(name.to_owned());
     thread.spawn(work).context("start a thread")
+}
+
+/// Whether a directory has the topics of a stock broker, or a commit log that no Signpost broker has written.
+pub(crate) fn is_foreign(directory: &Path) -> Result<bool, StoreError> {
+    let disk = FileDisk::open(directory, None)?;
+    Ok(directory.join("config/topics.json").exists()
+        || ReplicaFile::read(&disk)?.is_none() && has_unmarked_start(&disk)?)
 }
 
 /// Reads the log of a data directory that nobody has open, without changing it: all messages that

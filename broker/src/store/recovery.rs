@@ -8,6 +8,8 @@
 //!
 //! In the log of a group's member each record counts as a batch of its own (`replica_file.rs`).
 
+use std::ops::Range;
+
 use bytes::{Buf, Bytes, BytesMut};
 use crc32fast::Hasher;
 use signpost_remoting::message::{FIXED_BYTES, MAGIC_V1, MAGIC_V2, StoredMessage};
@@ -43,6 +45,21 @@ pub(super) struct Replayed {
     pub(super) last: Option<Segment>,
     /// Whether bytes of an incomplete batch follow the end.
     pub(super) torn: bool,
+}
+
+impl Replayed {
+    /// Fails if the log ends before an offset that it is known to have reached.
+    fn reaching(self, reached: u64) -> Result<Self, StoreError> {
+        if self.end >= reached {
+            return Ok(self);
+        }
+        let start = self.last.map_or(self.end, |segment| segment.start);
+        Err(damaged(
+            start,
+            self.end,
+            format!("the log ends here, but reached to {reached} at least"),
+        ))
+    }
 }
 
 /// The log offset of the first segment on the disk; 0 if there is none.
@@ -104,13 +121,24 @@ pub(super) fn replay(
         }
         replayed.last = Some(segment);
     }
-    let reached = from.max(trusted_to.unwrap_or(0));
-    if replayed.end < reached {
-        let start = replayed.last.map_or(log_min, |segment| segment.start);
-        let reason = format!("the log ends here, but reached to {reached} at least");
-        return Err(damaged(start, replayed.end, reason));
-    }
-    Ok(replayed)
+    replayed.reaching(from.max(trusted_to.unwrap_or(0)))
+}
+
+/// Fails unless the whole log can be replayed, and covers these offsets at least.
+pub(super) fn require_log(disk: &dyn Disk, log_id: u64, log: Range<u64>) -> Result<(), StoreError> {
+    replay(disk, log_id, log.start, log.start, &mut |_, _| Ok(()))?.reaching(log.end).map(drop)
+}
+
+/// Whether the log begins with data, but no commit mark follows within the size of a batch. A replay would take all that
+/// for a batch that was never synced, and cut it off.
+pub(super) fn has_unmarked_start(disk: &dyn Disk) -> Result<bool, StoreError> {
+    let Some(&(start, _)) = segment::list(disk)?.first() else { return Ok(false) };
+    let mut head = vec![0; MAX_BATCH_BYTES];
+    let file = disk.open(LOG_DIRECTORY, start).context("open a segment")?;
+    file.read_up_to(&mut head, 0).context("read a segment")?;
+    let head = Bytes::from(head);
+    let is_mark = |at| mark_in(head.slice(at..), start + at as u64).is_some();
+    Ok(head.iter().any(|byte| *byte != 0) && !mark_starts(&head).any(is_mark))
 }
 
 /// Fails if the log is blank where the checkpoint has a message. Segments have their full size from the start, so a replay
@@ -233,10 +261,7 @@ impl Scan<'_> {
             }
             for at in mark_starts(if blank { &[] } else { &bytes }) {
                 let found = offset + at as u64;
-                let mut record = self.read(found, MARK_BYTES)?;
-                let proves = StoredMessage::decode(&mut record)
-                    .ok()
-                    .and_then(|record| Mark::of(&record, found))
+                let proves = mark_in(self.read(found, MARK_BYTES)?, found)
                     .is_some_and(|(mark, log_id)| log_id == self.log_id && mark.synced > end);
                 if proves {
                     let reason =
@@ -263,6 +288,11 @@ impl Scan<'_> {
         (self.window, self.window_start) = (piece.freeze(), offset);
         Ok(self.window.slice(..bytes.min(self.window.len())))
     }
+}
+
+/// The commit mark, and its log's id, with which these bytes at this log offset begin.
+fn mark_in(mut bytes: Bytes, offset: u64) -> Option<(Mark, u64)> {
+    Mark::of(&StoredMessage::decode(&mut bytes).ok()?, offset)
 }
 
 /// The positions at which the size and the magic number of a commit mark occur.

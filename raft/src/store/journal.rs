@@ -64,6 +64,11 @@ impl Journal {
         }
         let whole_bytes = if path.exists() { scan(&std::fs::read(path)?)?.1 } else { 0 };
         let file = OpenOptions::new().append(true).create(true).open(path)?;
+        if whole_bytes == 0 && file.metadata()?.len() > 0 {
+            return Err(invalid_data(
+                "it does not begin with a record, so it may be another kind of file",
+            ));
+        }
         file.set_len(whole_bytes)?;
         Ok(Journal { file: BufWriter::new(file) })
     }
@@ -150,10 +155,12 @@ mod tests {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let path = dir.path().join("journal");
         assert!(Journal::open(&path).expect("opened").is_some());
-        // After a power cut a file may end in zeros.
-        std::fs::write(&path, [0; 4096]).expect("written");
-        assert!(Journal::open(&path).expect("no reason to stop").is_none());
-        assert_eq!(std::fs::read(&path).expect("read"), [0; 4096]);
+        // After a power cut a file may end in zeros. The other file is no journal, but looks like a torn record.
+        for content in [&[0; 4096][..], b"notes"] {
+            std::fs::write(&path, content).expect("written");
+            assert!(Journal::open(&path).expect("no reason to stop").is_none());
+            assert_eq!(std::fs::read(&path).expect("read"), content);
+        }
         assert!(Journal::open(dir.path()).is_err(), "a wrong option is still refused");
     }
 

@@ -1,12 +1,12 @@
 //! An operator's mistakes lose nothing, and the answers name them.
 
 use std::fs;
-use std::os::unix::fs::{MetadataExt as _, chown};
+use std::os::unix::fs::{MetadataExt as _, chown, symlink};
 
 use signpost_client::ReadMode;
 use signpost_testkit::wait::until;
 
-use super::{PATIENT, files_in, lose_disk, save};
+use super::{PATIENT, files_in, lose_disk, on_replica, save};
 use crate::support::cluster::{Cluster, Settings};
 use crate::support::program;
 
@@ -80,6 +80,19 @@ async fn files_that_are_mixed_up_are_named_and_stay_as_they_are() {
     run("backup save - --from-dir $DATA").await.exits(64, &["stdout"]);
     run("migrate kv-back --out -").await.exits(64, &["stdout"]);
     assert!((files_in(&dir), files_in(&cluster.data_dir(1))) == before);
+
+    let raft = cluster.data_dir(1).join("raft");
+    let inner = "namesrv --node-id 1 --cluster-id c --peers 1=127.0.0.1:1 --data-dir $DATA/raft";
+    run(inner).await.exits(64, &["that holds it as `raft`"]);
+    symlink("nowhere", raft.join(".#conf")).expect("an editor's link");
+    let saved = run("backup save $FILES/new --from-dir $DATA -o json").await.json();
+    fs::rename(&raft, dir.join("volume")).expect("moved");
+    symlink(dir.join("volume"), raft).expect("a link");
+    let force =
+        format!("force-new-cluster --confirm {}", saved["cluster"].as_str().expect("a uuid"));
+    for command in [force, format!("restore {}", dir.join("new").display())] {
+        on_replica(&cluster, 1, &command).await.exits(1, &["is a link or a mount point"]);
+    }
 }
 
 #[tokio::test]

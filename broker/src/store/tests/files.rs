@@ -99,6 +99,11 @@ async fn files_that_are_not_what_the_checkpoint_says_are_rebuilt() {
         let (directory, start) = disk.files("consumequeue").pop().unwrap();
         disk.remove(&directory, start).unwrap();
     });
+    wrong("a queue's second file is gone", &|disk| {
+        let files = disk.list("consumequeue/Topic0/0").unwrap();
+        assert!(files.len() > 2, "{files:?}");
+        disk.remove("consumequeue/Topic0/0", files[1].0).unwrap();
+    });
     let (queue, last_index) = ("consumequeue/Topic0/0", whole.files("index").pop().unwrap().1);
     for (what, directory, start, at, bytes) in [
         ("a queue's first entry", queue, 0, 0, &[9; 20][..]),
@@ -113,12 +118,41 @@ async fn files_that_are_not_what_the_checkpoint_says_are_rebuilt() {
 }
 
 #[tokio::test]
-async fn a_log_that_ends_before_the_checkpoint_is_damaged() {
-    let (disk, store) = filled(SMALL, 60).await;
+async fn a_log_that_lacks_what_the_checkpoint_covers_is_damaged_whatever_else_is_missing() {
+    let (whole, store) = filled(SMALL, 60).await;
     store.close();
-    let (_, last) = disk.files("commitlog").pop().unwrap();
-    disk.remove("commitlog", last).unwrap();
-    refused_as_damaged(&disk, SMALL);
+    let segments: Vec<_> = whole.files("commitlog").into_iter().map(|(_, start)| start).collect();
+    for missing in [&segments[..1], &segments[segments.len() - 1..], &segments] {
+        for others in [&[][..], &["index"], &["consumequeue", "index"]] {
+            let disk = whole.copy();
+            missing.iter().for_each(|start| disk.remove("commitlog", *start).unwrap());
+            others.iter().for_each(|name| disk.wipe(name));
+            refused_as_damaged(&disk, SMALL);
+            assert_eq!(disk.read("checkpoint").unwrap(), whole.read("checkpoint").unwrap());
+        }
+    }
+}
+
+#[tokio::test]
+async fn stray_files_and_links_do_not_prevent_a_rebuild() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = |name| directory.path().join(name);
+    for name in ["consumequeue/Gone/0/0.bak", "consumequeue/lost+found", "elsewhere"] {
+        std::fs::create_dir_all(path(name)).unwrap();
+    }
+    std::os::unix::fs::symlink(path("elsewhere"), path("index")).unwrap();
+    let (store, recovery) = Store::open(directory.path(), SMALL).unwrap();
+    assert!(recovery.rebuilt && path("consumequeue/lost+found").exists());
+    send(&store, 0..30).await;
+    store.checkpoint().unwrap();
+}
+
+#[test]
+fn an_error_of_the_disk_names_the_file() {
+    let directory = tempfile::tempdir().unwrap();
+    std::fs::create_dir(directory.path().join("checkpoint")).unwrap();
+    let error = Store::open(directory.path(), SMALL).map(drop).unwrap_err();
+    assert_contains(&error.to_string(), &["/checkpoint"]);
 }
 
 #[tokio::test]

@@ -48,7 +48,7 @@ const HOUR_MS: i64 = 3_600_000;
 const ALL: Limits = Limits { messages: 1000, bytes: 1 << 20 };
 
 /// A message whose whole content follows from its number.
-pub(super) fn message(number: u32) -> StoredMessage {
+pub(crate) fn message(number: u32) -> StoredMessage {
     let body = Bytes::from(vec![number as u8; (number as usize * 37) % 300]);
     StoredMessage {
         queue_id: (number % 3).cast_signed(),

@@ -24,6 +24,8 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(5);
 const MARK_FILE: &str = "synced";
 const DATA_FILE: &str = "db";
 const SETTINGS_FILE: &str = "conf";
+/// sled keeps each large value in a numbered file of this directory.
+const BLOBS_DIRECTORY: &str = "blobs";
 
 /// How a [`SledDisk`] writes; tests leave out a synchronisation to show that it is needed.
 #[doc(hidden)]
@@ -56,6 +58,38 @@ impl SledDisk {
         [MARK_FILE, DATA_FILE].iter().chain(&wal::FILES).map(|name| dir.join(name)).collect()
     }
 
+    /// All that belongs to the disk in this directory, each directory before its files. Other entries, such as
+    /// `lost+found` or an editor's files, are left out.
+    ///
+    /// # Errors
+    /// A directory cannot be read, or has a file that sled would mistake for its snapshot.
+    pub fn contents(dir: &Path) -> io::Result<Vec<PathBuf>> {
+        let is_number =
+            |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+        let (known, mut contents) = (Self::files(dir), Vec::new());
+        for entry in fs_err::read_dir(dir)? {
+            let (path, name) = entry.map(|entry| (entry.path(), entry.file_name()))?;
+            match name.to_string_lossy().strip_prefix("snap.") {
+                Some(number) if is_number(number) => contents.push(path),
+                Some(rest) if rest.ends_with(".generating") => {}
+                Some(_) => {
+                    let why = "would be mistaken for a file of the database: move it elsewhere";
+                    return Err(io::Error::other(format!("{} {why}", path.display())));
+                }
+                None if name == BLOBS_DIRECTORY => {
+                    let blobs: Vec<_> = fs_err::read_dir(&path)?.collect::<io::Result<_>>()?;
+                    let blobs =
+                        blobs.iter().filter(|blob| is_number(&blob.file_name().to_string_lossy()));
+                    contents.push(path);
+                    contents.extend(blobs.map(fs_err::DirEntry::path));
+                }
+                None if name == SETTINGS_FILE || known.contains(&path) => contents.push(path),
+                None => {}
+            }
+        }
+        Ok(contents)
+    }
+
     /// Like [`SledDisk::open`], but with other options. The power-cut test flushes often, and shows that it would notice
     /// a missing `fdatasync`.
     ///
@@ -70,6 +104,7 @@ impl SledDisk {
         let options = planted::sled_options(options);
         let refused = |source| DiskOpenError::Io { dir: dir.to_owned(), source };
         fs::create_dir_all(dir).map_err(refused)?;
+        check_access(dir).map_err(refused)?;
         if !clear_leftovers(dir, LOCK_WAIT).map_err(|error| open_error(dir, error))? {
             return Err(DiskOpenError::InUse { dir: dir.to_owned() });
         }
@@ -111,16 +146,20 @@ impl SledDiskRows {
     }
 }
 
-/// Syncs every file in `dir`, `dir` itself, and the directories above it on its file system. Any of them may be new,
+/// Fails with the file's name if one of the disk's files cannot be used, because sled's errors name none.
+fn check_access(dir: &Path) -> io::Result<()> {
+    let known = SledDisk::files(dir);
+    SledDisk::contents(dir)?.iter().try_for_each(|path| {
+        // Another process may have the directory open, and remove files.
+        found(fs_err::OpenOptions::new().read(true).write(known.contains(path)).open(path))
+            .map(drop)
+    })
+}
+
+/// Syncs the disk's files in `dir`, `dir` itself, and the directories above it on its file system. Any of them may be new,
 /// and a power cut could then take the whole database away.
 fn sync_directory(dir: &Path) -> io::Result<()> {
-    for entry in fs::read_dir(dir)? {
-        let path = entry?.path();
-        if path.is_dir() {
-            for inner in fs::read_dir(&path)? {
-                File::open(inner?.path())?.sync_all()?;
-            }
-        }
+    for path in SledDisk::contents(dir)?.iter().rev() {
         File::open(path)?.sync_all()?;
     }
     let device = dir.metadata()?.dev();
@@ -266,6 +305,24 @@ mod tests {
         drop(other);
         assert!(clear_leftovers(dir.path(), Duration::from_secs(10)).expect("cleared"));
         assert_eq!(names(dir.path()), ["conf", "db", "snap.0A", "wal-0"]);
+    }
+
+    #[test]
+    fn stray_files_are_ignored_or_named() {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let open =
+            || SledDisk::open(dir.path(), 1 << 20).map(drop).map_err(|error| error.to_string());
+        open().expect("a new disk");
+        for name in [".#conf", "blobs/.#1"] {
+            std::os::unix::fs::symlink("nowhere", dir.path().join(name)).expect("a link");
+        }
+        open().expect("they are ignored");
+        fs::write(dir.path().join("snap.bak"), "old").expect("written");
+        assert!(open().expect_err("sled would read it").contains("/snap.bak would be mistaken"));
+        fs::remove_file(dir.path().join("snap.bak")).expect("it was left alone");
+        fs::remove_file(dir.path().join("wal-0")).expect("it is there");
+        fs::create_dir(dir.path().join("wal-0")).expect("created");
+        assert!(open().expect_err("it cannot be written").contains("/wal-0"));
     }
 
     #[test]
