@@ -11,9 +11,6 @@
 use bytes::{Buf, BufMut};
 use signpost_remoting::body::heartbeat::{hash_code, hash_code_on};
 
-/// The largest number of keys of one message that are indexed.
-const KEYS_MAX: usize = 1024;
-
 pub(super) const HEADER_BYTES: usize = 40;
 const SLOT_BYTES: usize = 4;
 pub(super) const ENTRY_BYTES: usize = 20;
@@ -39,7 +36,7 @@ pub(super) fn keys<'a>(
     keys: Option<&'a str>,
 ) -> impl Iterator<Item = &'a str> {
     let keys = keys.into_iter().flat_map(|keys| keys.split(' '));
-    unique.into_iter().chain(keys).filter(|key| !key.is_empty()).take(KEYS_MAX)
+    unique.into_iter().chain(keys).filter(|key| !key.is_empty())
 }
 
 /// How large an index file is.

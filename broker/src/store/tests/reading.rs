@@ -119,6 +119,21 @@ async fn a_search_by_key_finds_only_its_topic_key_and_time_and_the_latest_first(
     assert_eq!(store.reader().store_time("Aa", 0, 0).unwrap(), Some(5000), "after an IPv6 host");
 }
 
+/// A client packs many traces into one message, whose keys are the ids and keys of all traced messages.
+#[tokio::test]
+async fn each_of_thousands_of_keys_finds_its_message() {
+    let options = StoreOptions { segment_bytes: 1 << 22, index_entries: 4096, ..OPTIONS };
+    let (_disk, store) = filled(options, 0).await;
+    let mut traces = bare_message("T", Bytes::new());
+    let keys: String = (0..3000).map(|key| format!("{key} ")).collect();
+    traces.properties = format!("KEYS\u{1}{keys}");
+    store.append(vec![traces]).unwrap().await.unwrap();
+    store.checkpoint().unwrap();
+    for key in ["0", "1024", "2999"] {
+        assert_eq!(store.reader().by_key("T", key, 8, 0, i64::MAX).unwrap().len(), 1, "{key}");
+    }
+}
+
 #[tokio::test]
 async fn later_messages_with_the_same_key_do_not_hide_an_earlier_one() {
     static NOW_MS: AtomicI64 = AtomicI64::new(5000);
