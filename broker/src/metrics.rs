@@ -19,7 +19,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::registry::Registry;
 use signpost_remoting::body::stats::RecentThroughput;
-use signpost_remoting::message::RETRY_PREFIX;
+use signpost_remoting::message::{RETRY_PREFIX, StoredMessage};
 use smart_default::SmartDefault;
 use tokio::net::TcpListener;
 use tokio::sync::Mutex as AsyncMutex;
@@ -29,22 +29,31 @@ use crate::clock;
 use crate::names;
 use crate::refused::Refused;
 use crate::service::Service;
-use crate::statistics::{Counted, Statistics, Times, Unit};
+use crate::statistics::{Counted, Rates, Statistics, Times, Unit};
 
 /// Names and values that tell the series of a metric apart.
 type Labels<const N: usize> = [(&'static str, String); N];
 
-/// Rates are measured over at least this time.
-const RATE_MS: u64 = 1_000;
 /// The content type of OpenMetrics.
 const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
-/// The last answer to [`Metrics::rates`], and the counts that it was made from.
-#[derive(Debug, Default)]
-struct Rates {
-    at_ms: u64,
-    counts: [u64; 4],
-    a_second: [f64; 4],
+/// The size of the messages of one append. Prometheus gets the bytes of their bodies, as the first release defined that
+/// metric. RocketMQ's tools get those of whole records.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct AppendSize {
+    messages: usize,
+    body_bytes: usize,
+    record_bytes: usize,
+}
+
+impl AppendSize {
+    pub(crate) fn of(messages: &[StoredMessage]) -> Self {
+        Self {
+            messages: messages.len(),
+            body_bytes: messages.iter().map(|message| message.body.len()).sum(),
+            record_bytes: messages.iter().map(StoredMessage::encoded_bytes).sum(),
+        }
+    }
 }
 
 /// Counts messages and their bytes by labels. A [`Family`] cannot list its series, so it cannot find the obsolete ones.
@@ -83,7 +92,7 @@ pub(crate) struct Metrics {
     #[default(Instant::now())]
     started: Instant,
     pulls_without_messages: AtomicU64,
-    rates: Mutex<Rates>,
+    rates: Mutex<Rates<4>>,
     /// How long messages took until they were stored.
     pub(crate) put_times: Times,
     /// How long reads for pulls took.
@@ -109,11 +118,16 @@ impl Metrics {
     }
 
     /// Messages for a topic have been stored.
-    pub(crate) fn stored(&self, topic: &str, messages: usize, bytes: usize) {
-        self.broker_put.add(messages, bytes);
-        self.topics_put.add(topic, messages, bytes, || self.elapsed_ms());
+    pub(crate) fn stored(&self, topic: &str, size: AppendSize) {
+        let AppendSize { messages, body_bytes, record_bytes } = size;
+        self.broker_put.add(messages, record_bytes);
+        self.topics_put.add(topic, messages, record_bytes, || self.elapsed_ms());
         let is_system = names::is_forbidden(topic).to_string();
-        self.stored.add([("topic", topic.to_owned()), ("is_system", is_system)], messages, bytes);
+        self.stored.add(
+            [("topic", topic.to_owned()), ("is_system", is_system)],
+            messages,
+            body_bytes,
+        );
     }
 
     /// Messages of a topic have been handed to a group.
@@ -135,8 +149,8 @@ impl Metrics {
     }
 
     /// A group has given a message of a topic back.
-    pub(crate) fn gave_back(&self, topic: &str, group: &str, bytes: usize) {
-        self.groups_gave_back.add(&in_topic(topic, group), 1, bytes, || self.elapsed_ms());
+    pub(crate) fn gave_back(&self, topic: &str, group: &str) {
+        self.groups_gave_back.add(&in_topic(topic, group), 1, 0, || self.elapsed_ms());
     }
 
     /// The traffic for RocketMQ's name of a statistic and its key (a topic, or `topic@group`). Returns `None` if
@@ -170,6 +184,7 @@ impl Metrics {
     /// Must be called every ten seconds, so that the time windows can drop older counts.
     pub(crate) fn note(&self) {
         let now_ms = self.elapsed_ms();
+        self.rates.lock().note(self.counts(), now_ms);
         self.broker_put.note(now_ms);
         self.broker_got.note(now_ms);
         for statistics in [&self.topics_put, &self.groups_got, &self.groups_gave_back] {
@@ -187,21 +202,15 @@ impl Metrics {
         self.dead_letters.add([("consumer_group", group.to_owned())], 1, 0);
     }
 
-    /// Rates per second since the last call: messages stored, messages delivered, pulls that found messages, pulls that
-    /// did not. Calls within one second get the same answer.
-    pub(crate) fn rates(&self) -> [f64; 4] {
-        let mut last = self.rates.lock();
-        let now_ms = self.elapsed_ms();
-        let elapsed_ms = now_ms - last.at_ms;
-        if elapsed_ms >= RATE_MS {
-            let (put, got) = (self.broker_put.totals(), self.broker_got.totals());
-            let missed = self.pulls_without_messages.load(Ordering::Relaxed);
-            let counts = [put.messages, got.messages, got.times, missed];
-            let rate =
-                |at: usize| (counts[at] - last.counts[at]) as f64 * 1000.0 / elapsed_ms as f64;
-            *last = Rates { at_ms: now_ms, a_second: [0, 1, 2, 3].map(rate), counts };
-        }
-        last.a_second
+    /// The rates of [`Self::counts`] per second, in the last ten seconds, minute and ten minutes.
+    pub(crate) fn rates(&self) -> [[f64; 3]; 4] {
+        self.rates.lock().a_second(self.counts(), self.elapsed_ms())
+    }
+
+    /// Messages stored, messages delivered, pulls that found messages, and pulls that did not.
+    fn counts(&self) -> [u64; 4] {
+        let (put, got) = (self.broker_put.totals(), self.broker_got.totals());
+        [put.messages, got.messages, got.times, self.pulls_without_messages.load(Ordering::Relaxed)]
     }
 }
 
@@ -318,17 +327,4 @@ fn metrics_of(service: &Service) -> Result<String, Refused> {
     let mut text = String::new();
     text::encode(&mut text, registry).map_err(|error| Refused::system(error.to_string()))?;
     Ok(text)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn rates_go_on_after_the_wall_clock_was_set_back() {
-        let mut metrics = Metrics::new(clock::wall_ms() + 3_600_000);
-        metrics.started -= std::time::Duration::from_millis(RATE_MS);
-        metrics.stored("T", 1, 1);
-        assert!(metrics.rates()[0] > 0.0);
-    }
 }

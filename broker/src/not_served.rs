@@ -22,6 +22,8 @@ pub(crate) const SQL92: Missing = Missing("SQL92 filters: filter by tags");
 pub(crate) const TIMERS: Missing = Missing("timer messages: use a delay level");
 /// Batches that are stored as one record, as in a stock broker's `BatchCQ`.
 pub(crate) const WRAPPED_BATCHES: Missing = Missing("wrapped batches: clear sysFlag's bits 0xC0");
+/// A second port for clients, two below the first.
+pub(crate) const VIP_CHANNEL: Missing = Missing("a VIP channel: switch it off in the client");
 /// Topics whose queues keep their identity when they move between brokers.
 const STATIC_TOPICS: Missing = Missing("static topics: make an ordinary topic");
 /// Users and what they may do.
@@ -77,7 +79,7 @@ mod tests {
     fn users_can_look_it_up() {
         let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/BROKER.md");
         let page = std::fs::read_to_string(page).unwrap();
-        let for_clients = [TRANSACTIONS, REQUEST_REPLY, POP, SQL92, TIMERS];
+        let for_clients = [TRANSACTIONS, REQUEST_REPLY, POP, SQL92, TIMERS, VIP_CHANNEL];
         let for_operators = [STATIC_TOPICS, ACCESS_CONTROL, LIVE_CONFIGURATION];
         for Missing(text) in for_clients.into_iter().chain(for_operators) {
             let (name, instead) = text.split_once(": ").unwrap();

@@ -70,7 +70,7 @@ pub(crate) async fn run(
     }
     let background = start_background(&service, &mut listeners, &stop_background);
     let _ends = [stop_serving.clone(), service.held.end.clone()].map(|end| end.drop_guard());
-    let handler = Arc::new(Requests(service.clone()));
+    let handler = Arc::new(Requests::new(service.clone()));
     let mut serving =
         std::pin::pin!(serve(listeners.clients, handler, limits, stop_serving.clone()));
 

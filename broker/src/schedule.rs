@@ -23,6 +23,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::clock::{self, Clock};
 use crate::config::DELAY_LEVELS_MAX;
+use crate::metrics::AppendSize;
 use crate::refused::Refused;
 use crate::replication::PendingConfirmation;
 use crate::service::Service;
@@ -315,9 +316,9 @@ impl Service {
             message.queue_id %= topic.read_queue_nums.max(1).cast_signed();
         }
         message.store_host = self.store_host;
-        let (topic, bytes) = (message.topic.clone(), message.body.len());
+        let (topic, size) = (message.topic.clone(), AppendSize::of(std::slice::from_ref(&message)));
         let storing = self.storing(|store| store.append(vec![message]))?;
-        self.metrics.stored(&topic, 1, bytes);
+        self.metrics.stored(&topic, size);
         Ok(Some(storing))
     }
 

@@ -153,6 +153,38 @@ impl Statistics {
     }
 }
 
+/// RocketMQ shows a broker's rates over these times.
+const RATE_WINDOWS_MS: [u64; 3] = [10_000, 60_000, 600_000];
+
+/// Past samples of `N` counters, each with its time, oldest first.
+#[derive(Debug, Default)]
+pub(crate) struct Rates<const N: usize>(VecDeque<(u64, [u64; N])>);
+
+impl<const N: usize> Rates<N> {
+    /// To be called every ten seconds.
+    pub(crate) fn note(&mut self, counts: [u64; N], now_ms: u64) {
+        self.0.push_back((now_ms, counts));
+        while self.0.get(1).is_some_and(|(at_ms, _)| at_ms + RATE_WINDOWS_MS[2] <= now_ms) {
+            self.0.pop_front();
+        }
+    }
+
+    /// The rates per second of each counter, for each of [`RATE_WINDOWS_MS`]. A window begins at the newest sample that is
+    /// old enough, or else at time 0.
+    pub(crate) fn a_second(&self, counts: [u64; N], now_ms: u64) -> [[f64; 3]; N] {
+        let starts = RATE_WINDOWS_MS.map(|length_ms| {
+            let start = self.0.iter().rfind(|(at_ms, _)| at_ms + length_ms <= now_ms);
+            start.copied().unwrap_or((0, [0; N]))
+        });
+        std::array::from_fn(|counter| {
+            starts.map(|(at_ms, before)| {
+                let elapsed_ms = (now_ms - at_ms).max(NOTE_EVERY_MS);
+                counts[counter].saturating_sub(before[counter]) as f64 * 1000.0 / elapsed_ms as f64
+            })
+        })
+    }
+}
+
 /// A histogram of the durations since the start, and the longest one. The buckets are
 /// RocketMQ's (`StoreStatsService`), which the exporter reads.
 #[derive(Debug, Default)]
@@ -214,6 +246,18 @@ mod tests {
         assert_eq!(sums(until(2 * HOUR_MS)), [0, 0, 5]);
         until(2 * DAY_MS);
         assert_eq!(statistics.passed("T", Unit::Messages, 2 * DAY_MS), None, "idle for a day");
+    }
+
+    #[test]
+    fn each_rate_has_its_own_window() {
+        let mut rates = Rates::default();
+        assert_eq!(rates.a_second([5], 1), [[0.5; 3]]);
+        // Six a second for twenty minutes, and then none for twenty seconds.
+        for second in (10..=1220).step_by(10) {
+            rates.note([6 * second.min(1200)], 1000 * second);
+        }
+        assert_eq!(rates.a_second([7200], 1_220_000), [[0.0, 4.0, 5.8]]);
+        assert_eq!(rates.0.len(), 61);
     }
 
     #[test]

@@ -6,7 +6,9 @@ use std::time::Duration;
 use signpost_broker::store::read_all;
 
 use crate::support::brokers::listed;
+use crate::support::calls::client;
 use crate::support::cluster::{Cluster, Settings};
+use crate::support::group::send;
 
 const TTL: Duration = Duration::from_secs(5);
 
@@ -37,4 +39,13 @@ async fn no_message_is_lost_when_the_name_leader_dies() {
     let log_id = signpost_broker::log_id(&dir).expect("its identity");
     let stored = read_all(&dir, log_id).expect("a sound log").len();
     assert!(stored >= 1500, "{stored} are stored");
+}
+
+#[tokio::test]
+async fn a_refused_one_way_message_is_logged() {
+    let (cluster, mut broker) = Cluster::with_broker(Settings::ttl(TTL)).await;
+    let (client, address) = (client(), listed(&cluster.client()).await.remove(0).address);
+    let timer = send("orders", "TIMER_DELAY_SEC\u{1}1\u{2}", "lost");
+    client.notify(&address, timer, TTL).await.expect("it is sent");
+    broker.says("does not have timer messages").await;
 }

@@ -16,6 +16,7 @@ use signpost_remoting::broker::{
 };
 use signpost_remoting::{RemotingCommand, response};
 
+use crate::names;
 use crate::refused::{Answer, Refused, done};
 use crate::service::Service;
 use crate::store::read::{Boundary, QueueBounds};
@@ -38,10 +39,13 @@ impl Service {
         Ok(done().with_body(all_groups(&table.groups, table.data_version.into())))
     }
 
-    /// GET_SUBSCRIPTIONGROUP_CONFIG (352).
+    /// GET_SUBSCRIPTIONGROUP_CONFIG (352). An unknown group has the default settings, and is not created.
+    /// A 5.x proxy lets no consumer join a group that it cannot look up.
     pub(super) fn group_config(&self, request: &RemotingCommand) -> Answer {
         let name = GetGroupHeader::from_ext(&request.ext)?.group;
-        let group = self.groups.get(&name).ok_or_else(|| {
+        let is_possible = names::check_group(&name).is_ok();
+        let unknown = || is_possible.then(|| SubscriptionGroup::named(&name));
+        let group = self.groups.get(&name).or_else(unknown).ok_or_else(|| {
             let text = format!("No group in this broker. group: {name}");
             Refused::new(response::SUBSCRIPTION_GROUP_NOT_EXIST, text)
         })?;

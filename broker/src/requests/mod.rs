@@ -14,6 +14,7 @@
 mod ask_consumer;
 mod groups;
 pub(crate) mod membership;
+mod one_way;
 mod pending_changes;
 mod pull;
 mod query;
@@ -30,6 +31,7 @@ use signpost_remoting::connection::CloseReason;
 use signpost_remoting::request::{self as code, *};
 use signpost_remoting::{Connection, Handler, RemotingCommand, Reply, response};
 
+use self::one_way::OneWayWarnings;
 use crate::not_served;
 use crate::refused::{Answer, Refused, done};
 use crate::service::Service;
@@ -37,13 +39,20 @@ use crate::service::Service;
 const NO_GROUP_USES_POP: &str = r#"{"messageRequestModeMap":{}}"#;
 
 /// Answers the requests of clients.
-pub(crate) struct Requests(pub(crate) Arc<Service>);
+pub(crate) struct Requests {
+    service: Arc<Service>,
+    one_way: OneWayWarnings,
+}
 
 impl Requests {
+    pub(crate) fn new(service: Arc<Service>) -> Self {
+        Self { service, one_way: OneWayWarnings::default() }
+    }
+
     /// Returns the reply if a request is for a broker of another name. Such requests arrive if this broker has got the
     /// address of a dead one, which stays in the routes until its lease ends.
     fn refuse_if_misdirected(&self, request: &RemotingCommand) -> Option<Reply> {
-        let own = &self.0.config.name;
+        let own = &self.service.config.name;
         let meant = request.ext.get(BROKER_NAME).filter(|name| !name.is_empty() && name != own)?;
         match request.code {
             // Java clients retry an asynchronous send at another broker without changing the name in it.
@@ -59,7 +68,7 @@ impl Requests {
 
     /// Makes a change of several steps in a task of its own, so that it does not stop halfway if its caller disconnects.
     fn detached(&self, change: impl Future<Output = Answer> + Send + 'static) -> Reply {
-        let task = self.0.tasks.spawn(change);
+        let task = self.service.tasks.spawn(change);
         later(async { task.await.map_err(|panic| Refused::system(panic.to_string()))? })
     }
 }
@@ -71,14 +80,17 @@ impl Handler for Requests {
         if let Some(refusal) = self.refuse_if_misdirected(&request) {
             return refusal;
         }
-        let (service, connection) = (self.0.clone(), connection.clone());
+        let (service, connection) = (self.service.clone(), connection.clone());
         match request.code {
             SEND_MESSAGE | SEND_MESSAGE_V2 | SEND_BATCH_MESSAGE => {
-                service.send(connection, request).unwrap_or_else(|refused| now(Err(refused)))
+                let is_one_way = request.is_oneway();
+                let reply =
+                    service.send(connection, request).unwrap_or_else(|refused| now(Err(refused)));
+                if is_one_way { self.one_way.watch(peer, reply) } else { reply }
             }
-            CONSUMER_SEND_MSG_BACK => {
-                self.0.store_in_task(connection.clone(), service.send_back(connection, request))
-            }
+            CONSUMER_SEND_MSG_BACK => self
+                .service
+                .store_in_task(connection.clone(), service.send_back(connection, request)),
 
             PULL_MESSAGE | LITE_PULL_MESSAGE => later(service.pull(connection, request)),
             QUERY_MESSAGE => later(service.query_message(request)),
@@ -145,14 +157,14 @@ impl Handler for Requests {
     }
 
     fn connected(&self, connection: &Connection) {
-        self.0.connections.lock().insert(connection.id(), connection.clone());
+        self.service.connections.lock().insert(connection.id(), connection.clone());
     }
 
     fn closed(&self, connection: &Connection, reason: &CloseReason) {
-        self.0.connections.lock().remove(&connection.id());
+        self.service.connections.lock().remove(&connection.id());
         tracing::debug!(peer = %connection.peer(), %reason, "client gone");
-        let changed = self.0.clients.lock().closed(connection.id());
-        membership::notify(&self.0, changed);
+        let changed = self.service.clients.lock().closed(connection.id());
+        membership::notify(&self.service, changed);
     }
 }
 
@@ -160,7 +172,7 @@ impl Handler for Requests {
 pub(crate) fn topics_for_slaves(service: Arc<Service>) -> impl Handler {
     move |_: &Connection, request: RemotingCommand| match request.code {
         GET_ALL_TOPIC_CONFIG => now(service.all_topics()),
-        other => Reply::Now(RemotingCommand::not_supported(other)),
+        _ => now(Err(not_served::VIP_CHANNEL.refused(response::REQUEST_CODE_NOT_SUPPORTED))),
     }
 }
 

@@ -28,8 +28,7 @@ impl Service {
         let got = metrics.broker_got.totals().messages;
         let average = put_bytes as f64 / put.max(1) as f64;
         let [put_rate, got_rate, found_rate, missed_rate] = metrics.rates();
-        // RocketMQ shows the rates of the last 10 s, minute and ten minutes. This broker has one rate, and repeats it.
-        let three = |rate: f64| format!("{rate:.2} {rate:.2} {rate:.2}");
+        let three = |rates: [f64; 3]| rates.map(|rate| format!("{rate:.2}")).join(" ");
         let table = [
             ("brokerActive", (!self.is_slave()).to_string()),
             ("brokerVersion", PROTOCOL_VERSION.to_string()),
@@ -41,7 +40,7 @@ impl Service {
             ("getTransferredTps", three(got_rate)),
             ("getFoundTps", three(found_rate)),
             ("getMissTps", three(missed_rate)),
-            ("getTotalTps", three(found_rate + missed_rate)),
+            ("getTotalTps", three([0, 1, 2].map(|at| found_rate[at] + missed_rate[at]))),
             ("putMessageTimesTotal", put.to_string()),
             ("putMessageSizeTotal", put_bytes.to_string()),
             ("putMessageAverageSize", format!("{average:.2}")),

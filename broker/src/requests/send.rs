@@ -17,6 +17,7 @@ use signpost_remoting::send::{SendHeader, SendResponse, UNKNOWN_QUEUE};
 use signpost_remoting::{Connection, RemotingCommand, Reply, perm, request, response};
 use tokio::sync::OwnedSemaphorePermit;
 
+use crate::metrics::AppendSize;
 use crate::name_cluster::{RouteAnswer, not_confirmed};
 use crate::names;
 use crate::not_served;
@@ -198,7 +199,6 @@ impl Service {
             chosen @ 0.. => chosen,
             _ => self.choose_queue(topic),
         };
-        let (count, bytes) = (messages.len(), messages.iter().map(|one| one.body.len()).sum());
         for message in &mut messages {
             message.queue_id = queue_id;
             self.schedule.delay_if_asked(message)?;
@@ -206,6 +206,7 @@ impl Service {
         // As in RocketMQ, a delayed message counts for its own topic only when it is delivered.
         let diverted_to = messages.first().map(|first| &first.topic);
         let diverted_to = diverted_to.filter(|topic| **topic != header.topic).cloned();
+        let size = AppendSize::of(&messages);
         let confirmation = self.storing(|store| store.append(messages))?;
         drop(removal_blocked);
         if let Some(group) = diverted_to.as_ref().and_then(|to| to.strip_prefix(DEAD_LETTER_PREFIX))
@@ -220,7 +221,7 @@ impl Service {
                 Ok(placed) => placed,
                 Err(error) => return refuse_or_close(&connection, error),
             };
-            self.metrics.stored(&topic, count, bytes);
+            self.metrics.stored(&topic, size);
             self.metrics.put_times.add(began.elapsed());
             let ids = placed.iter().map(|one| offset_id(self.store_host, one.physical_offset));
             let message_id = ids.collect::<Vec<_>>().join(",");

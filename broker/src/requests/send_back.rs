@@ -8,6 +8,7 @@ use signpost_remoting::message::{DEAD_LETTER_PREFIX, RETRY_PREFIX, StoredMessage
 use signpost_remoting::{Connection, RemotingCommand, response};
 
 use super::send::refuse_or_close;
+use crate::metrics::AppendSize;
 use crate::refused::{Refused, done};
 use crate::replication::PendingConfirmation;
 use crate::service::{Service, check_writable};
@@ -53,7 +54,6 @@ impl Service {
         let origin = origin.unwrap_or_else(|| message.offset_id());
         let first_topic = message.property(properties::RETRY_TOPIC).map(str::to_owned);
         let first_topic = first_topic.unwrap_or_else(|| message.topic.clone());
-        let bytes = message.body.len();
         let text = &mut message.properties;
         properties::set(text, properties::RETRY_TOPIC, &first_topic);
         properties::set(text, properties::ORIGIN_MESSAGE_ID, &origin);
@@ -80,10 +80,10 @@ impl Service {
         self.schedule.delay_if_asked(&mut message)?;
         // The group may have changed during the waits above.
         self.may_change()?;
-        let topic = message.topic.clone();
+        let (topic, size) = (message.topic.clone(), AppendSize::of(std::slice::from_ref(&message)));
         let storing = self.storing(|store| store.append(vec![message]))?;
-        self.metrics.stored(&topic, 1, bytes);
-        self.metrics.gave_back(&first_topic, &header.group, bytes);
+        self.metrics.stored(&topic, size);
+        self.metrics.gave_back(&first_topic, &header.group);
         if is_dead {
             self.metrics.dead_letter(&header.group);
         }

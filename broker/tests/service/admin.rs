@@ -100,9 +100,12 @@ async fn queues_groups_and_progress_are_shown_as_mqadmin_reads_them() {
     for field in ["cleanOffset", "removeOffset"] {
         assert_eq!(consumer.commit("T", "1", "2").await, 0);
         assert_eq!(consumer.call(207, &[("groupName", "g"), (field, "true")]).await.code, 0);
-        assert_eq!(consumer.call(352, &[("group", "g")]).await.code, 26);
+        // A 5.x proxy asks so before a group exists.
+        assert_contains(&consumer.show(352, &[("group", "g")]).await, &[r#""retryMaxTimes":16"#]);
+        assert!(!consumer.show(201, &[]).await.contains(r#""groupName":"g""#));
         assert_eq!(consumer.show(208, &[("consumerGroup", "g")]).await, nobody, "{field}");
     }
+    assert_eq!(consumer.call(352, &[("group", "no name")]).await.code, 26);
     assert_eq!(other.progress("T", "1").await, "1", "nobody has asked to remove this offset");
 
     let shown = consumer.show(28, &[]).await;

@@ -97,12 +97,15 @@ async fn a_topic_s_attributes_are_judged_kept_and_shown() {
 async fn dashboards_see_what_passes_who_is_there_and_what_the_broker_was_told() {
     let stage = Stage::with_messages("T", 0, &["a", "bcd"]).await;
     let (producer, consumer) = (stage.producer(), stage.member("g", "c1", &["T"]).await);
-    let first = consumer.pull("T", 0, 0).await.messages.remove(0);
+    let mut messages = consumer.pull("T", 0, 0).await.messages;
+    let bytes = messages.iter().map(|message| message.encoded_bytes()).sum();
+    let first = messages.remove(0);
     assert_eq!(consumer.commit("T", "0", "1").await, 0);
 
     for (name, key, sum) in [
         ("TOPIC_PUT_NUMS", "T", 2),
-        ("TOPIC_PUT_SIZE", "T", 4),
+        ("TOPIC_PUT_SIZE", "T", bytes),
+        ("GROUP_GET_SIZE", "T@g", bytes),
         ("GROUP_GET_NUMS", "T@g", 2),
         ("BROKER_PUT_NUMS", "DefaultCluster", 2),
     ] {

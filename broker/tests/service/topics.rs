@@ -65,12 +65,12 @@ async fn pulls_during_a_deletion_leave_no_progress_for_the_next_topic() {
 #[tokio::test]
 async fn changes_are_finished_though_their_caller_leaves_and_the_broker_stops() {
     let stage = Stage::with_messages("T", 0, &["old"]).await;
-    let topic = |name| command(351, &[("topic", name)]);
-    let group = |name| command(352, &[("group", name)]);
+    let topic = |name| (21, format!(r#""topicName":"{name}""#));
+    let group = |name| (201, format!(r#""groupName":"{name}""#));
     let member = stage.member("h", "c", &["T"]).await;
     let offset = member.first("T", 0, 0).await.physical_offset.to_string();
     let given_back = [("offset", &*offset), ("group", "h"), ("delayLevel", "-1")];
-    for (change, question, exists) in [
+    for (change, (table, entry), exists) in [
         (command(36, &given_back), topic("%DLQ%h"), true),
         (command(17, &topic_fields("U", "1", "6")), topic("U"), true),
         (command(200, &[]).with_body(r#"{"groupName":"g"}"#), group("g"), true),
@@ -81,7 +81,7 @@ async fn changes_are_finished_though_their_caller_leaves_and_the_broker_stops() 
         // An empty frame ends the connection before the first step of the change.
         frames.extend([0; 4]);
         std::net::TcpStream::connect(stage.broker.addr()).unwrap().write_all(&frames).unwrap();
-        soon("it has begun", async || (tool.ask(question.clone()).await.code == 0) == exists).await;
+        soon("it has begun", async || tool.show(table, &[]).await.contains(&entry) == exists).await;
     }
     // The first release does not read these files, so a stop must move their changes into the tables.
     let are_empty = |data: &Path| {
