@@ -8,6 +8,7 @@
 //! | `membership.rs` | clients of groups (34, 35, 38, 40, 46), their queues (41, 42, 400) |
 //! | this file | what slaves ask their master (43, 45, 402) |
 //! | `topics.rs`, `groups.rs`, `runtime.rs`, `ask_consumer.rs` | what operators ask and change |
+//! | `one_way.rs` | no request: the warning about a one-way send that was refused |
 //! | `pending_changes.rs` | no request: the changes of topics that the broker fetches from the name cluster itself |
 //! | `../replication/reports.rs` | what operators ask about copies (907, 1007) |
 
