@@ -76,13 +76,14 @@ async fn a_master_with_an_old_copy_of_its_log_or_directory_does_not_serve() {
     master.start("");
     assert_eq!(master.process().ended().await.code(), Some(3), "a table is missing");
     copy_directory(&cluster.path("whole"), &data);
-    for (part, words) in [("commitlog", "newest message is missing"), ("", "all of its former log")]
-    {
-        copy_directory(&old.join(part), &data.join(part));
-        master.start("");
-        master.process().says(words).await;
-        master.kill();
-    }
+    copy_directory(&old.join("commitlog"), &data.join("commitlog"));
+    master.start("");
+    master.process().says("newest message is missing").await;
+    assert_eq!(master.process().ended().await.code(), Some(3), "the log is an older copy");
+    copy_directory(&old, &data);
+    master.start("");
+    master.process().says("all of its former log").await;
+    master.kill();
     copy_directory(&cluster.path("whole"), &data);
     master.start("");
     serves(&client, master.address, TOPIC, &[&"x".repeat(100_000)]).await;
