@@ -241,8 +241,13 @@ fn open(
     // A member of a group does this when it becomes the master.
     if config.replicate.is_none() {
         schedule.limit_progress(&store.reader())?;
-        offsets.limit(&store.reader());
+        let is_lowered = offsets.limit(&store.reader());
         offsets.write();
+        if is_lowered && offsets.is_unsaved() {
+            let why =
+                "cannot write the lowered consumer offsets, so groups could skip new messages";
+            return Err(std::io::Error::other(why).into());
+        }
     }
     let log_start = store.reader().stats().log_start;
     let deletions =

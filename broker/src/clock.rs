@@ -59,7 +59,7 @@ impl Clock {
         let kept = line.as_deref().and_then(durable::read_line);
         if line.is_some() && kept.is_none() {
             let path = path.display();
-            tracing::warn!(%path, "damaged: the age of all messages counts from now on");
+            tracing::warn!(%path, "damaged: the age of all messages counts from now on, and a waiting message's delay begins anew at each start");
         }
         let boot_id = std::fs::read_to_string(BOOT_ID).unwrap_or_default().trim().to_owned();
         let now = Moment { boot_id, since_boot_ms: since_boot_ms() };

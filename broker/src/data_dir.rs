@@ -59,7 +59,7 @@ pub enum DataDirError {
     #[error("the last incarnation {0} leaves none above it: repair `incarnation` in identity.json")]
     NoIncarnation(u64),
     /// Reading or writing failed.
-    #[error("cannot use {path}: {source}")]
+    #[error("cannot use {path}: {source}{}", full_disk_advice(source))]
     Io {
         /// The file or directory.
         path: PathBuf,
@@ -210,6 +210,15 @@ fn lock_file(path: &Path) -> Result<File, DataDirError> {
         Ok(()) => Ok(opened),
         Err(std::fs::TryLockError::WouldBlock) => Err(DataDirError::InUse(path.to_owned())),
         Err(error) => Err(io_error(&file, error.into())),
+    }
+}
+
+fn full_disk_advice(error: &io::Error) -> &'static str {
+    match error.kind() {
+        io::ErrorKind::StorageFull => {
+            ". Free some space; you can remove `reserve/` in the data directory, if it is there"
+        }
+        _ => "",
     }
 }
 

@@ -338,6 +338,11 @@ impl Offsets {
                 *offset = end.min(*offset);
             }
         }
+        if is_lowered {
+            tracing::warn!(
+                "consumer offsets lay beyond the ends of their queues, and were lowered"
+            );
+        }
         state.dirty |= is_lowered;
         is_lowered
     }

@@ -6,7 +6,7 @@
 //! from before this broker last became its group's master, or from an earlier release.
 //!
 //! The progress of each level is on disk at most a second later. So a crash loses nothing, and the messages of the last
-//! second may be delivered twice. Source: RocketMQ `ScheduleMessageService`.
+//! second may be delivered again after each crash. Source: RocketMQ `ScheduleMessageService`.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -114,7 +114,7 @@ impl Schedule {
         waiting.min()
     }
 
-    /// This broker has become the master. The messages before this log offset may carry the count of another clock.
+    /// This broker has become the master. The messages before this log offset may carry a time of the former master's clock.
     pub(crate) fn take_over(&self, log_end: u64) {
         let (clock_ms, wall_ms) = (self.clock.now_ms(), clock::wall_ms());
         let now = Beginning { log_end: log_end.cast_signed(), clock_ms, wall_ms };
@@ -145,7 +145,7 @@ impl Schedule {
         properties::set(text, properties::REAL_QUEUE_ID, &message.queue_id.to_string());
         SCHEDULE_TOPIC.clone_into(&mut message.topic);
         message.queue_id = queue_of(level);
-        // Otherwise only transactions use this field, and they are never delayed.
+        // This field holds the time at which the wait began. It is free, because transactions are never delayed.
         message.prepared_transaction_offset = self.clock.now_ms();
         Ok(())
     }

@@ -238,14 +238,15 @@ impl Derived {
                 Err(error) => Err(error),
                 Ok(entries) => Ok(entries.iter().all(|entry| {
                     let is_last = offset + 1 == written;
-                    queues.log().contains(&entry.physical_offset)
+                    entry.bytes > 0
+                        && queues.log().contains(&entry.physical_offset)
                         && (!is_last || entry.physical_offset == last_physical)
                 })),
             };
-            // One entry of each file is read, so that a missing file is noticed.
-            let in_each_file =
-                (min..written).step_by((self.queue_file_bytes / ENTRY_BYTES) as usize);
-            for offset in in_each_file.chain([written - 1]) {
+            // The last entry of each file is read, so that a file that is missing or cut is noticed.
+            let per_file = (self.queue_file_bytes / ENTRY_BYTES).cast_signed();
+            let files = min / per_file..=(written - 1) / per_file;
+            for offset in files.map(|file| written.min((file + 1) * per_file) - 1).chain([min]) {
                 if !is_right(offset)? {
                     return Ok(Some(format!("{topic}/{queue_id}")));
                 }

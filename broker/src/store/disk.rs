@@ -13,7 +13,7 @@ use fs_err::{DirEntry, OpenOptions};
 use rustix::fs::{Advice, FallocateFlags, fadvise, fallocate};
 use rustix::io::Errno;
 
-use super::{IoContext, StoreError};
+use super::{IoContext, LOG_DIRECTORY, StoreError};
 use crate::durable::{self, if_found};
 
 /// How many bytes a new file has, and when their space is allocated on the disk.
@@ -118,7 +118,17 @@ impl Disk for FileDisk {
             let name = entry.file_name();
             let start = name.to_str().filter(|name| name.len() == 20);
             if let Some(start) = start.and_then(|name| name.parse().ok()) {
-                files.push((start, entry.metadata()?.len()));
+                // `entry.metadata()` would give the length of a link, not that of its file.
+                let bytes = match fs_err::metadata(entry.path()) {
+                    // A broken link to a file that can be rebuilt must not prevent the start.
+                    Err(error)
+                        if error.kind() == ErrorKind::NotFound && directory != LOG_DIRECTORY =>
+                    {
+                        0
+                    }
+                    file => file?.len(),
+                };
+                files.push((start, bytes));
             }
         }
         files.sort_unstable();

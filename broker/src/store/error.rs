@@ -69,12 +69,14 @@ pub enum StoreError {
     },
     /// Messages that were acknowledged cannot be read. Nothing has been changed.
     #[error(
-        "the commit log is damaged at offset {offset} (file {file}): {reason}; acknowledged messages \
-         follow, so nothing was cut. If the broker's file `checkpoint` was renamed, rename it back: the \
+        "the commit log is damaged at offset {offset} (file {file}): {reason}. Nothing was cut, because \
+         acknowledged messages could be lost. If the broker's file `checkpoint` was renamed, rename it back: the \
          broker then starts, and passes over what cannot be read. If you have put a segment back, or want to go on \
          with an older copy, rename `checkpoint`. Else restore the file from a complete copy. If good segments follow the \
          fault, you can give up the older messages: keep only those segments, and rename `checkpoint`; a queue without later \
-         messages may then begin again at offset 0. To start empty, move all that is in the data directory elsewhere"
+         messages may then begin again at offset 0. If the fault is in the last segment and there is no file `replica`, you can give up the newer messages: \
+         copy that file elsewhere, truncate it to this offset minus the number in its name, and rename `checkpoint`. \
+         To start empty, move all that is in the data directory elsewhere"
     )]
     Damaged {
         /// Name of the segment file.

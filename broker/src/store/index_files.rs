@@ -26,7 +26,7 @@ impl Index {
         Self { image: Image::new(shape), written: 0, full: BTreeMap::new() }
     }
 
-    /// Loads an empty index up to this header of the file being filled. Returns false if the files are not what was
+    /// Fills this empty index from its files, up to the checkpoint's header. Returns false if the files are not what was
     /// written; then the caller must clear it. Later files are ignored; they are made anew.
     pub(super) fn load(&mut self, files: &OpenFiles, header: Header) -> io::Result<bool> {
         let shape = self.image.shape;

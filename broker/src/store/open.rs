@@ -18,6 +18,7 @@ use super::checkpointer::Checkpointer;
 use super::derived::{Derived, QUEUES_DIRECTORY};
 use super::disk::{Disk, FileDisk};
 use super::flush::{FatalError, Flush, SyncProgress};
+use super::index_files::INDEX_DIRECTORY;
 use super::own::{self, Kind};
 use super::read::Reader;
 use super::recovery::{
@@ -99,7 +100,7 @@ impl Store {
         {
             tracing::info!("no checkpoint that fits: rebuilding queues and index from the log");
         }
-        // A broker must not go on after messages that it lacks. A member could even be elected in place of one that has them.
+        // The start fails if the log lacks the checkpoint's newest message. Otherwise a member without it could be elected.
         let newest = derived.queues.read().all().map(|(.., queue)| queue.last_physical).max();
         if let Some(newest) = newest.filter(|at| (log_min..from).contains(at)) {
             require_message_at(&*disk, newest)?;
@@ -109,7 +110,7 @@ impl Store {
         let replayed = replay(&*disk, options.log_id, log_min, from, &mut on_batch)?;
         let end = replayed.end;
         derived.queues.write().log_end = end;
-        // A crash in the middle of a cut leaves a file that ends with the log, as a full segment does, but without a blank.
+        // If a crash interrupts a cut, the file ends exactly where the log ends. It looks full, but has no blank.
         // A segment that cannot be read counts as full, so that one bad sector does not prevent the start.
         let is_unfinished = |segment: &Segment| {
             let whole =
@@ -204,13 +205,15 @@ fn load_or_clear(derived: &Derived) -> Result<bool, StoreError> {
         return Ok(false);
     }
     let log_min = first_offset(disk)?;
-    // A rebuild first removes the checkpoint and the queues' files. If the log is damaged the start is refused, and
+    // A rebuild first removes the checkpoint, the queues and the index. If the log is damaged the start is refused, and
     // these must stay, so that an operator can put back what was moved away.
     let checkpointed = derived.queues.read().log();
     if checkpointed.end > 0 {
         let start = checkpointed.start.min(log_min);
         require_log(disk, derived.options.log_id, start..checkpointed.end)?;
-    } else if !disk.directories(QUEUES_DIRECTORY).context(what)?.is_empty() {
+    } else if !disk.directories(QUEUES_DIRECTORY).context(what)?.is_empty()
+        || !disk.list(INDEX_DIRECTORY).context(what)?.is_empty()
+    {
         require_log(disk, derived.options.log_id, log_min..log_min)?;
     }
     derived.clear(log_min).context(what)?;

@@ -3,8 +3,8 @@
 //! A batch is valid if its commit mark is right. The log ends before the first batch that is not valid. Usually such a
 //! batch was being written, or not synced yet, when the machine stopped. It is cut off.
 //!
-//! The exception is if another segment follows, or a later mark that says that the log was synced beyond this place.
-//! Then the batch was acknowledged, and has been damaged since. Damage is never cut off: the start is refused.
+//! The log is damaged, and the start is refused, in three cases: another segment follows; a later mark says that the log
+//! was synced beyond this place; or the file ends inside the batch, at a broker that was never in a group.
 //!
 //! In the log of a group's member each record counts as a batch of its own (`replica_file.rs`).
 
@@ -22,6 +22,8 @@ use super::{IoContext, LOG_DIRECTORY, StoreError};
 
 /// Bytes read from a segment at once.
 const READ_BYTES: usize = 1024 * 1024;
+/// A crash leaves fewer zeros than this between the log's end and a later batch.
+const GAP_BYTES_MAX: u64 = 2 * MAX_BATCH_BYTES as u64;
 
 /// Is called with the messages of each batch, and the log offset at which the batch ends.
 pub(super) type OnBatch<'a> = &'a mut dyn FnMut(&[StoredMessage], u64) -> Result<(), Refusal>;
@@ -75,6 +77,18 @@ pub(super) fn replay(
     from: u64,
     on_batch: OnBatch<'_>,
 ) -> Result<Replayed, StoreError> {
+    replay_and_search(disk, log_id, log_min, from, GAP_BYTES_MAX, on_batch)
+}
+
+/// Like [`replay`]. It stops searching for later batches after `gap_bytes` zeros.
+fn replay_and_search(
+    disk: &dyn Disk,
+    log_id: u64,
+    log_min: u64,
+    from: u64,
+    gap_bytes: u64,
+    on_batch: OnBatch<'_>,
+) -> Result<Replayed, StoreError> {
     let trusted_to =
         ReplicaFile::read(disk)?.map(|file| file.trusted_to.min(file.cut_at.unwrap_or(u64::MAX)));
     let mut files = segment::list(disk)?;
@@ -116,7 +130,7 @@ pub(super) fn replay(
             if next.is_some() {
                 return Err(damaged(start, scan.batch_start, reason));
             }
-            replayed.torn = scan.is_torn(&reason)?;
+            replayed.torn = scan.is_torn(&reason, gap_bytes)?;
             replayed.cut_messages = scan.pending.len() as u64;
         }
         replayed.last = Some(segment);
@@ -124,9 +138,11 @@ pub(super) fn replay(
     replayed.reaching(from.max(trusted_to.unwrap_or(0)))
 }
 
-/// Fails unless the whole log can be replayed, and covers these offsets at least.
+/// Fails unless the whole log can be replayed, and covers these offsets at least. It reads the last segment to its end,
+/// because damage may have left any number of zeros before later messages.
 pub(super) fn require_log(disk: &dyn Disk, log_id: u64, log: Range<u64>) -> Result<(), StoreError> {
-    replay(disk, log_id, log.start, log.start, &mut |_, _| Ok(()))?.reaching(log.end).map(drop)
+    let all = replay_and_search(disk, log_id, log.start, log.start, u64::MAX, &mut |_, _| Ok(()))?;
+    all.reaching(log.end).map(drop)
 }
 
 /// Whether the log begins with data, but no commit mark follows within the size of a batch. A replay would take all that
@@ -138,7 +154,7 @@ pub(super) fn has_unmarked_start(disk: &dyn Disk) -> Result<bool, StoreError> {
     file.read_up_to(&mut head, 0).context("read a segment")?;
     let head = Bytes::from(head);
     let is_mark = |at| mark_in(head.slice(at..), start + at as u64).is_some();
-    Ok(head.iter().any(|byte| *byte != 0) && !mark_starts(&head).any(is_mark))
+    Ok(!is_zero(&head) && !mark_starts(&head).any(is_mark))
 }
 
 /// Fails if the log is blank where the checkpoint has a message. Segments have their full size from the start, so a replay
@@ -185,6 +201,7 @@ impl Scan<'_> {
             let rest = self.segment.end() - self.offset;
             let mut head = self.read(self.offset, BLANK_BYTES)?;
             if head.len() < BLANK_BYTES {
+                self.refuse_cut_file(!self.pending.is_empty() || !is_zero(&head))?;
                 return Ok(Some("the segment has no end".to_owned()));
             }
             let (size, magic) = (head.get_u32(), head.get_u32());
@@ -194,6 +211,7 @@ impl Scan<'_> {
             }
             let bytes = size as usize;
             let is_record = magic == MAGIC_V1 || (magic == MAGIC_V2 && self.trusted_to.is_some());
+            self.refuse_cut_file(is_record && u64::from(size) > rest)?;
             if !is_record || bytes < FIXED_BYTES || u64::from(size) > rest {
                 return Ok(Some(format!("no record begins with {size:#x}, {magic:#x}")));
             }
@@ -233,6 +251,15 @@ impl Scan<'_> {
         }
     }
 
+    /// Fails if the file ends inside a batch. A segment gets its size before the first write, and is cut only between batches.
+    fn refuse_cut_file(&self, ends_in_batch: bool) -> Result<(), StoreError> {
+        if ends_in_batch && self.trusted_to.is_none() {
+            let reason = "the file ends inside a batch of messages, as an incomplete copy does";
+            return Err(damaged(self.segment.start, self.batch_start, reason.to_owned()));
+        }
+        Ok(())
+    }
+
     /// Hands over the batch that ends at this log offset, and begins the next one.
     fn end_batch(&mut self, end: u64, on_batch: OnBatch<'_>) -> Result<(), StoreError> {
         on_batch(&std::mem::take(&mut self.pending), end).map_err(|refusal| match refusal {
@@ -243,22 +270,18 @@ impl Scan<'_> {
         Ok(())
     }
 
-    /// Whether anything but zeros follows the end of the log, which ends for this reason. It scans while it finds data,
-    /// and then as far as a batch could reach. It fails if a commit mark proves that the log was synced beyond its end.
-    fn is_torn(&mut self, reason: &str) -> Result<bool, StoreError> {
+    /// Whether anything but zeros lies within `gap_bytes` after the end of the log, which ends for this reason. If so, the
+    /// whole rest would be erased, so it is searched: a commit mark there may prove that the log was synced beyond its end.
+    fn is_torn(&mut self, reason: &str, gap_bytes: u64) -> Result<bool, StoreError> {
         let (segment, end) = (self.segment, self.batch_start);
         let (mut offset, mut not_blank) = (end, false);
-        let reach = |from: u64| segment.end().min(from + 2 * MAX_BATCH_BYTES as u64);
-        let mut stop = reach(end);
-        while offset < stop {
+        while not_blank || offset - end < gap_bytes {
             let bytes = self.read(offset, READ_BYTES)?;
             if bytes.is_empty() {
                 break;
             }
-            let blank = bytes.iter().all(|byte| *byte == 0);
-            if !blank {
-                (not_blank, stop) = (true, reach(offset + bytes.len() as u64));
-            }
+            let blank = is_zero(&bytes);
+            not_blank |= !blank;
             for at in mark_starts(if blank { &[] } else { &bytes }) {
                 let found = offset + at as u64;
                 let proves = mark_in(self.read(found, MARK_BYTES)?, found)
@@ -288,6 +311,11 @@ impl Scan<'_> {
         (self.window, self.window_start) = (piece.freeze(), offset);
         Ok(self.window.slice(..bytes.min(self.window.len())))
     }
+}
+
+fn is_zero(bytes: &[u8]) -> bool {
+    // Comparing slices is many times faster than looking at each byte.
+    bytes.chunks(4096).all(|page| page == &[0; 4096][..page.len()])
 }
 
 /// The commit mark, and its log's id, with which these bytes at this log offset begin.

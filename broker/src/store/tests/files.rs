@@ -104,9 +104,13 @@ async fn files_that_are_not_what_the_checkpoint_says_are_rebuilt() {
         assert!(files.len() > 2, "{files:?}");
         disk.remove("consumequeue/Topic0/0", files[1].0).unwrap();
     });
+    wrong("a queue's first file is cut", &|disk| {
+        disk.open("consumequeue/Topic0/0", 0).unwrap().clear(20, 20).unwrap();
+    });
     let (queue, last_index) = ("consumequeue/Topic0/0", whole.files("index").pop().unwrap().1);
     for (what, directory, start, at, bytes) in [
         ("a queue's first entry", queue, 0, 0, &[9; 20][..]),
+        ("a queue's first entry is zeroed", queue, 0, 0, &[0; 20]),
         ("a queue's last entry", queue, 16 * 20, 0, &[0; 20]),
         ("the first offset of a full index file", "index", 0, 16, &[9]),
         ("the slots of a full index file", "index", 0, 32, &[9]),
@@ -141,10 +145,27 @@ async fn stray_files_and_links_do_not_prevent_a_rebuild() {
         std::fs::create_dir_all(path(name)).unwrap();
     }
     std::os::unix::fs::symlink(path("elsewhere"), path("index")).unwrap();
+    std::os::unix::fs::symlink(path("missing"), path("index/00000000000000000000")).unwrap();
     let (store, recovery) = Store::open(directory.path(), SMALL).unwrap();
     assert!(recovery.rebuilt && path("consumequeue/lost+found").exists());
     send(&store, 0..30).await;
     store.checkpoint().unwrap();
+}
+
+#[tokio::test]
+async fn a_segment_that_was_moved_and_linked_keeps_its_messages() {
+    let directory = tempfile::tempdir().unwrap();
+    let (store, _) = Store::open(directory.path(), SMALL).unwrap();
+    send(&store, 0..30).await;
+    store.close();
+    for segment in directory.path().join("commitlog").read_dir().unwrap().collect::<Vec<_>>() {
+        let segment = segment.unwrap();
+        let moved = directory.path().join(segment.file_name());
+        std::fs::rename(segment.path(), &moved).unwrap();
+        std::os::unix::fs::symlink(moved, segment.path()).unwrap();
+    }
+    std::fs::remove_file(directory.path().join("checkpoint")).unwrap();
+    assert_eq!(Store::open(directory.path(), SMALL).unwrap().1.messages, 30);
 }
 
 #[test]
@@ -189,6 +210,10 @@ async fn a_checkpoint_that_was_renamed_in_vain_can_be_renamed_back() {
     let checkpoint = disk.read("checkpoint").unwrap().unwrap();
     disk.wipe("checkpoint");
     refused_as_damaged(&disk, SMALL);
+    let without_queues = disk.copy();
+    without_queues.wipe("consumequeue");
+    refused_as_damaged(&without_queues, SMALL);
+    assert_eq!(without_queues.files("index"), disk.files("index"));
     disk.replace("checkpoint", &checkpoint).unwrap();
     let (store, recovery) = open(&disk, SMALL);
     assert!(!recovery.rebuilt);

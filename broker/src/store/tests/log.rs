@@ -84,6 +84,37 @@ async fn a_missing_or_short_segment_is_an_error() {
 }
 
 #[tokio::test]
+async fn a_last_segment_that_ends_inside_a_batch_is_refused_until_it_is_cut_between_two() {
+    let (disk, store) = filled(OPTIONS, 3).await;
+    let at = send(&store, 3..6).await[0].physical_offset.unsigned_abs();
+    let record = message(3).encoded_bytes() as u64;
+    for bytes in [at + 5, at + 50, at + record, at + record + MARK_BYTES as u64 - 1] {
+        let there = log_alone(&disk);
+        there.open("commitlog", 0).unwrap().clear(bytes, bytes).unwrap();
+        let advice = [&format!("offset {at} "), "an incomplete copy", "truncate it"];
+        assert_contains(&refused_as_damaged(&there, OPTIONS), &advice);
+        there.open("commitlog", 0).unwrap().clear(at, at).unwrap();
+        assert_eq!(open(&there, OPTIONS).1.messages, 3);
+    }
+}
+
+#[tokio::test]
+async fn messages_after_a_long_run_of_zeros_are_not_erased() {
+    let options = StoreOptions { segment_bytes: 48 << 20, ..OPTIONS };
+    let (disk, store) = filled(options, 3).await;
+    let end = store.reader().written();
+    store.close();
+    disk.wipe("checkpoint");
+    let (far, mut mark) = (47 << 20, bytes::BytesMut::new());
+    Mark { batch_start: far, crc: 0, synced: far }.put(&mut mark, far, options.log_id, 0);
+    overwrite(&disk, 0, far, &mark);
+    // The zeros begin between two batches, or inside one.
+    assert_contains(&refused_as_damaged(&disk, options), &[&format!("mark at {far}")]);
+    overwrite(&disk, 0, end, b"?");
+    refused_as_damaged(&log_alone(&disk), options);
+}
+
+#[tokio::test]
 async fn an_older_copy_of_the_log_is_refused_until_the_checkpoint_is_removed() {
     let (disk, store) = filled(OPTIONS, 3).await;
     let older = log_bytes(&disk, 0, 0, OPTIONS.segment_bytes as usize);
