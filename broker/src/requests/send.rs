@@ -96,6 +96,13 @@ impl Service {
         if self.config.auto_create_topics {
             self.wait_until_deletion_is_confirmed(&send.header.topic).await?;
         }
+        // The group comes first, so that a send that is refused for it creates no retry topic.
+        let mut group = None;
+        if let Some(name) = send.header.topic.strip_prefix(RETRY_PREFIX) {
+            let unknown =
+                |why: Refused| Refused::new(response::SUBSCRIPTION_GROUP_NOT_EXIST, why.remark);
+            group = Some((name, self.groups.ensure(name).await.map_err(unknown)?));
+        }
         let known = self.topics.get(&send.header.topic);
         let mut topic = match known.filter(|topic| topic.has_queue(send.header.queue_id)) {
             Some(topic) => topic,
@@ -103,17 +110,18 @@ impl Service {
         };
         self.name_cluster.wait_until_routed(&send.header.topic).await?;
         self.wait_until_deletion_is_confirmed(&send.header.topic).await?;
-        if is_retry(&send.header) {
+        if let Some((group, settings)) = group {
             self.share_topic_if_new(&send.header.topic).await;
+            let retries_max = send.header.max_reconsume_times.unwrap_or(settings.retry_max_times);
             for message in &mut send.messages {
-                self.divert_retry(send.header.max_reconsume_times, message).await?;
+                self.divert_retry(group, retries_max, message).await?;
                 if message.topic != send.header.topic {
-                    // As in RocketMQ, a read-only topic takes dead letters too. Otherwise their consumer would be stuck.
+                    // As in RocketMQ, a dead letter is stored even if either topic is read-only. Its consumer would be stuck.
                     topic = Topic { perm: perm::WRITE, ..self.readable(&message.topic, None)? };
                 }
             }
         }
-        // The broker group may have changed during the waits above.
+        // This broker may have stopped being the master during the waits above.
         self.may_change()?;
         Ok(self.store_send(connection, send, &topic)?.await)
     }
@@ -155,9 +163,10 @@ impl Service {
                 (_, None) => {
                     let queues = header.default_topic_queue_nums;
                     let made = table.made_by_send(&header.topic, &header.default_topic, queues)?;
-                    if !is_retry(header) {
-                        self.name_cluster.unconfirmed.add(&header.topic);
-                    }
+                    let names = &self.name_cluster;
+                    let new =
+                        if is_retry(header) { &names.new_of_groups } else { &names.unconfirmed };
+                    new.add(&header.topic);
                     Ok(Some(made))
                 }
             }
@@ -282,8 +291,8 @@ impl Service {
         for message in inner {
             self.check_properties(&header, &message.properties, is_batch)?;
             let mut text = self.stored_properties(&message.properties, is_batch);
-            // A retried message may come from a batch, and fit only without the trace properties. If it were refused, its
-            // consumer could never move past it.
+            // A message that was first sent in a batch has no trace properties. If adding them at a retry exceeds the limit,
+            // they are left out. Otherwise its consumer could never move past it.
             if text.len() > MAX_PROPERTIES_BYTES && is_retry(&header) {
                 text = self.stored_properties(&message.properties, true);
             }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use signpost_remoting::broker::SendBackHeader;
 use signpost_remoting::message::{DEAD_LETTER_PREFIX, RETRY_PREFIX, StoredMessage, properties};
-use signpost_remoting::{Connection, RemotingCommand, response};
+use signpost_remoting::{Connection, RemotingCommand};
 
 use super::send::refuse_or_close;
 use crate::metrics::AppendSize;
@@ -14,8 +14,6 @@ use crate::replication::PendingConfirmation;
 use crate::service::{Service, check_writable};
 use crate::topics::Topic;
 
-/// The delay level of the first retry. Each further retry uses the next level.
-const FIRST_LEVEL: i32 = 3;
 const DEAD_LETTER_QUEUES: u32 = 1;
 
 impl Service {
@@ -63,10 +61,10 @@ impl Service {
             self.to_dead_letters(&header.group, &mut message).await?;
         } else {
             let level = match header.delay_level {
-                0 => FIRST_LEVEL.saturating_add(message.reconsume_times.max(0)),
+                0 => message.retry_level(),
                 level => level,
             };
-            properties::set(text, properties::DELAY, &level.to_string());
+            properties::set(&mut message.properties, properties::DELAY, &level.to_string());
             let queues = u32::try_from(group.retry_queue_nums).unwrap_or_default();
             message.topic = format!("{RETRY_PREFIX}{}", header.group);
             let topic = self.topic_of_group(&message.topic, queues).await?;
@@ -78,7 +76,7 @@ impl Service {
         message.store_host = self.store_host;
         let _removal_blocked = self.topics.block_removal(&message.topic)?;
         self.schedule.delay_if_asked(&mut message)?;
-        // The group may have changed during the waits above.
+        // This broker may have stopped being the master during the waits above.
         self.may_change()?;
         let (topic, size) = (message.topic.clone(), AppendSize::of(std::slice::from_ref(&message)));
         let storing = self.storing(|store| store.append(vec![message]))?;
@@ -124,25 +122,18 @@ impl Service {
         Ok(())
     }
 
-    /// Redirects a message from a retry topic to the dead-letter topic, if consuming it has
-    /// failed too often. Ordered consumers retry by themselves, so they send only what they
-    /// have given up.
+    /// Makes a message that is sent to a group's retry topic a dead letter if it has failed too often, or if the group holds
+    /// a queue lock: ordered consumers retry by themselves, so they send only what they have given up.
     pub(super) async fn divert_retry(
         &self,
-        retries_max: Option<i32>,
+        group: &str,
+        retries_max: i32,
         message: &mut StoredMessage,
     ) -> Result<(), Refused> {
-        let Some(group) = message.topic.strip_prefix(RETRY_PREFIX).map(str::to_owned) else {
-            return Ok(());
-        };
-        let settings = self.groups.ensure(&group).await.map_err(|refused| {
-            Refused::new(response::SUBSCRIPTION_GROUP_NOT_EXIST, refused.remark)
-        })?;
-        let retries_max = retries_max.unwrap_or(settings.retry_max_times);
         if message.reconsume_times > retries_max
-            || self.locks.lock().is_ordered(&group, self.clock.now_ms())
+            || self.locks.lock().is_ordered(group, self.clock.now_ms())
         {
-            self.to_dead_letters(&group, message).await?;
+            self.to_dead_letters(group, message).await?;
         }
         Ok(())
     }

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use signpost_remoting::message::{StoredMessage, properties};
+use signpost_remoting::response;
 use signpost_testkit::requests::send;
 
 use crate::support::{Peer, Stage, assert_code, header_with, soon, text, topic_fields};
@@ -232,4 +233,16 @@ async fn a_delayed_message_of_a_deleted_topic_is_dropped_even_if_the_name_is_use
     let stage = stage.crash().await;
     assert_eq!(stage.consumer(&["T"]).await.first("T", 2, 0).await.body, "of the new topic");
     assert_eq!(stage.consumer(&["Gone"]).await.pull("Gone", 2, 0).await.code, 17);
+}
+
+#[tokio::test]
+async fn a_retry_that_is_refused_for_its_group_creates_no_topic() {
+    let stage = Stage::start(&["--groups-max=1"]).await;
+    let producer = stage.producer();
+    assert_code(&producer.send("%RETRY%g", 0, "retry").await, 0);
+    assert_code(
+        &producer.send("%RETRY%more", 0, "retry").await,
+        response::SUBSCRIPTION_GROUP_NOT_EXIST,
+    );
+    assert_code(&producer.call(351, &[("topic", "%RETRY%more")]).await, response::TOPIC_NOT_EXIST);
 }

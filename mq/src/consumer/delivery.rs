@@ -17,8 +17,6 @@ use crate::error::Error;
 /// Two special delay levels: the broker chooses the delay, or there is no retry.
 const BROKER_CHOOSES: i32 = 0;
 const DEAD_LETTER: i32 = -1;
-/// The level that a broker chooses for the first retry. Each further retry gets the next one.
-const FIRST_LEVEL: i32 = 3;
 /// The pause before a message that the broker did not take back is delivered again. The Java client uses the same.
 const NOT_TAKEN_PAUSE: Duration = Duration::from_secs(5);
 
@@ -134,8 +132,7 @@ async fn failed(held: Arc<HeldQueue>, ticket: Ticket, mut message: Received, lev
                 Err(Error::Refused { .. }) if is_dead => calls.send_copy(stored, None).await?,
                 // Redeliveries at this consumer would use up all retries within minutes.
                 Err(Error::Refused { .. }) if has_room_for_properties(stored) => {
-                    let usual = FIRST_LEVEL.saturating_add(stored.reconsume_times.max(0));
-                    let level = if level == BROKER_CHOOSES { usual } else { level };
+                    let level = if level == BROKER_CHOOSES { stored.retry_level() } else { level };
                     calls.send_copy(stored, Some(level)).await?
                 }
                 sent => sent?,

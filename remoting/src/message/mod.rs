@@ -111,7 +111,7 @@ pub enum MessageError {
         stored: u32,
     },
     /// A field is longer than the layout allows.
-    #[error("the message's {name} has {bytes} bytes, more than {limit}")]
+    #[error("the size of the message's {name} is {bytes} bytes, more than {limit}")]
     TooLong {
         /// Which field.
         name: &'static str,
@@ -161,6 +161,11 @@ pub fn has_legal_characters(name: &str) -> bool {
 }
 
 impl StoredMessage {
+    /// The delay level of the next retry, unless the consumer chooses one: 3 for the first, and one more for each further.
+    pub fn retry_level(&self) -> i32 {
+        self.reconsume_times.max(0).saturating_add(3)
+    }
+
     /// Size of the record in bytes. A stock broker stores a message with a long topic as a [`MAGIC_V2`] record.
     pub fn encoded_bytes(&self) -> usize {
         FIXED_BYTES
