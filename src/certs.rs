@@ -224,8 +224,8 @@ fn write_all(dir: &Path, files: &[(&'static str, &str, Readers)]) -> Result<Made
         let draft = unfinished().permissions(Permissions::from_mode(0o755)).tempdir_in(above);
         let draft = draft.map_err(|error| not_written(dir, &error))?;
         let made = write_all(draft.path(), files)?;
-        fs::rename(&draft, dir).map_err(|error| not_written(dir, &error))?;
-        sync_name(dir);
+        let named = fs::rename(&draft, dir).and_then(|()| sync_name(dir));
+        named.map_err(|error| not_written(dir, &error))?;
         return Ok(MadeFiles { dir: dir.to_owned(), ..made });
     }
     let mut names = files.iter().map(|(file, ..)| *file);

@@ -24,8 +24,7 @@ pub(crate) fn write_new(path: &Path, text: &str, readers: Readers) -> io::Result
         file.write_all(text.as_bytes())?;
         file.as_file().sync_all()?;
         file.persist_noclobber(path)?;
-        sync_name(path);
-        Ok(())
+        sync_name(path)
     };
     written().map_err(|error| not_written(path, &error))
 }
@@ -50,9 +49,11 @@ pub(crate) fn unfinished() -> tempfile::Builder<'static, 'static> {
     builder
 }
 
-/// Makes a new name survive a power cut. Not every file system can sync a directory, so a failure is ignored.
-pub(crate) fn sync_name(path: &Path) {
-    drop(File::open(parent(path)).and_then(|directory| directory.sync_all()));
+/// Makes a new name survive a power cut. It is no error if the directory cannot be read, or its file system cannot sync it.
+pub(crate) fn sync_name(path: &Path) -> io::Result<()> {
+    let harmless = [ErrorKind::PermissionDenied, ErrorKind::InvalidInput, ErrorKind::Unsupported];
+    let synced = File::open(parent(path)).and_then(|directory| directory.sync_all());
+    synced.or_else(|error| if harmless.contains(&error.kind()) { Ok(()) } else { Err(error) })
 }
 
 /// The directory that holds this path.

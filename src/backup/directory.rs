@@ -73,6 +73,11 @@ impl<'d> StoppedDirectory<'d> {
                 self.dir,
                 format!("use the directory of another replica, or a backup. This one is damaged: {error}"),
             ),
+            io::ErrorKind::StorageFull => about(
+                scratch,
+                "there is no room here for a copy of the replica's data, which needs about three times its size. Free some \
+                 space, or use `signpost backup save --from-dir` with a file on another volume",
+            ),
             _ => about(self.dir, error),
         })
     }
@@ -93,8 +98,8 @@ impl<'d> StoppedDirectory<'d> {
         let raft = self.dir.join(RAFT_DIR);
         let kept = self.data_before(cluster.uuid());
         let prepared = prepare(self.dir, cluster, backup).map_err(in_dir)?;
-        // The new data is renamed first, so that the former data never has the name of an unfinished directory. Then the
-        // two are swapped atomically: between two renames the replica would look wiped.
+        // The new data first gets the name under which the former data is to be kept. One atomic exchange then swaps the
+        // two. So `raft` always exists, and the former data never has the name of an unfinished directory.
         fs::rename(prepared.path(), &kept).map_err(in_dir)?;
         if let Err(error) = renameat_with(CWD, &kept, CWD, &raft, RenameFlags::EXCHANGE) {
             // Back under its temporary name, the new data is removed when `prepared` is dropped.
@@ -131,7 +136,7 @@ pub(super) fn create(dir: &Path, cluster: &NewCluster, backup: &Backup) -> Resul
         let prepared = prepare(dir, cluster, backup)?;
         // This fails if a replica has begun to use the directory meanwhile.
         fs::rename(prepared.path(), dir.join(RAFT_DIR))?;
-        // Opening the prepared disk has synced the directories above this one.
+        // `SledDisk::open` has already synced the parents of `dir`.
         sync(dir)
     };
     created().map_err(|error| about(dir, error))
@@ -167,6 +172,7 @@ where
             DiskOpenError::Damaged { detail, .. } => {
                 io::Error::new(io::ErrorKind::InvalidData, detail)
             }
+            DiskOpenError::Io { source, .. } => source,
             other => io::Error::other(other),
         })?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;

@@ -107,7 +107,7 @@ pub(super) async fn run(options: &Export, format: Format) -> Result<(), Failure>
         }
     };
     let document = Document::of(&backup.tables);
-    let mut writer = BufWriter::new(&mut out.unfinished);
+    let mut writer = BufWriter::new(&mut out);
     serde_json::to_writer_pretty(&mut writer, &document).map_err(Failure::failed)?;
     writer.write_all(b"\n")?;
     writer.flush()?;

@@ -1,17 +1,17 @@
 //! Reads and downloads backups, tells other files from them, and writes files whole or not at all.
 
 use std::fs::{self, File};
-use std::io::{self, BufReader, Read as _, Write as _};
+use std::io::{self, BufReader, Read as _, Write};
 use std::path::Path;
 
 use chrono::Utc;
-use signpost_namesrv::backup::Backup;
+use signpost_namesrv::backup::{Backup, Source};
 use tempfile::NamedTempFile;
 
 use super::OutputFile;
 use crate::cli::target::{Freshness, Target};
 use crate::failure::{Failure, about};
-use crate::new_file::{not_written, parent, unfinished};
+use crate::new_file::{not_written, parent, sync_name, unfinished};
 use crate::output;
 
 /// The limit of a download. Replicas accept no larger snapshot from each other.
@@ -100,7 +100,7 @@ pub(super) async fn download(
                 "a backup has at most {DOWNLOAD_BYTES_MAX} bytes"
             )));
         }
-        out.unfinished.write_all(&bytes)?;
+        out.write_all(&bytes)?;
     }
     out.read_back()
 }
@@ -108,7 +108,18 @@ pub(super) async fn download(
 /// A file that only its owner may read, and that gets its name when it is complete and durable.
 pub(super) struct NewFile<'o> {
     out: &'o OutputFile,
-    pub(super) unfinished: NamedTempFile,
+    unfinished: NamedTempFile,
+}
+
+impl Write for NewFile<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.unfinished.write(bytes).map_err(|error| not_written(&self.out.file, &error))
+    }
+
+    /// Makes the content durable. Some file systems report a full disk only now.
+    fn flush(&mut self) -> io::Result<()> {
+        self.unfinished.as_file().sync_all().map_err(|error| not_written(&self.out.file, &error))
+    }
 }
 
 impl<'o> NewFile<'o> {
@@ -139,33 +150,40 @@ impl<'o> NewFile<'o> {
         if !overwrite || !file.metadata().is_ok_and(|found| found.len() > 0) {
             return Ok(());
         }
+        let new = &new.header.origin;
         let (why, suffix) = match read(file).map(|former| former.header.origin) {
-            Ok(of) if of.cluster != new.header.origin.cluster => {
-                ("is of another cluster", format!(".{}-{}", of.cluster, of.index))
+            Ok(of) => {
+                let why = if of.cluster != new.cluster {
+                    "is of another cluster"
+                } else if of.index > new.index {
+                    "has a later index"
+                } else if new.source == Source::Directory && of.replica != new.replica {
+                    // A former leader's log can be longer, with entries that were never committed.
+                    "may have writes that this replica's directory lacks"
+                } else {
+                    return Ok(());
+                };
+                (why, format!(".{}-{}", of.cluster, of.index))
             }
-            Ok(of) if of.index > new.header.origin.index => {
-                ("has a later index", format!(".{}-{}", of.cluster, of.index))
-            }
-            Ok(_) => return Ok(()),
             Err(_) => ("cannot be read", format!(".unreadable-{}", Utc::now().timestamp_millis())),
         };
         let mut name = file.clone().into_os_string();
         name.push(suffix);
+        // Two replicas' directories can have different entries at one index.
+        if Path::new(&name).exists() {
+            name.push(format!("-{}", Utc::now().timestamp_millis()));
+        }
         fs::rename(file, &name).map_err(|error| about(file, error))?;
         output::complain(format!("the former backup {why}, and is kept as {}", name.display()));
         Ok(())
     }
 
+    /// Gives the file its name. It must have been flushed.
     pub(super) fn finish(self) -> Result<(), Failure> {
         let Self { out: OutputFile { file, overwrite }, unfinished } = self;
-        let finished = || {
-            unfinished.as_file().sync_all()?;
-            match overwrite {
-                true => unfinished.persist(file)?,
-                false => unfinished.persist_noclobber(file)?,
-            };
-            File::open(parent(file))?.sync_all()
-        };
-        Ok(finished().map_err(|error| not_written(file, &error))?)
+        let named =
+            if *overwrite { unfinished.persist(file) } else { unfinished.persist_noclobber(file) };
+        named.map_err(|failed| not_written(file, &failed.error))?;
+        Ok(sync_name(file).map_err(|error| not_written(file, &error))?)
     }
 }

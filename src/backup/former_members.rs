@@ -66,8 +66,8 @@ impl<'f> FormerMembers<'f> {
         self.0.iter().map(line).collect()
     }
 
-    /// Fails if a member may still run, and its address is not in `others`, the new cluster's peers. At a listed address an
-    /// empty replica has to answer later, which proves that the member is gone.
+    /// Fails if a silent member's address is not among `others`, the new cluster's peers. If it is among them, an empty
+    /// replica must answer there later, which proves that the member is gone.
     pub(super) fn check_left_out(&self, others: &[&String]) -> Result<(), Failure> {
         let is_left_out = |member: &Member| !others.contains(&&member.peer);
         let silent = self.0.iter().filter(|(_, found)| matches!(found, Found::Silent(_)));

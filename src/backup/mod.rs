@@ -202,11 +202,12 @@ async fn save(options: &Save, format: Format) -> Result<(), Failure> {
         Some(dir) => {
             let (backup, replica) =
                 StoppedDirectory::lock(dir)?.read(new_file::parent(&options.out.file))?;
-            backup.encode().try_for_each(|bytes| out.unfinished.write_all(&bytes))?;
+            backup.encode().try_for_each(|bytes| out.write_all(&bytes))?;
             output::complain(restore::log_of(&replica).trim_end());
             out.read_back()?
         }
     };
+    out.flush()?;
     out.keep_irreplaceable_backup(&backup)?;
     out.finish()?;
     let summary = Summary::of(&backup)?;

@@ -38,7 +38,7 @@ pub(super) async fn restore(options: &Restore, format: Format) -> Result<(), Fai
     let mut plan = RestorePlan::of(&options.first)?;
     directory::check_unused(&plan.replica.data_dir)?;
     let mut backup = file::read(&options.file)?;
-    let restored = plan.complete(&mut backup).await?;
+    let restored = plan.prepare(&mut backup).await?;
     directory::create(&plan.replica.data_dir, &plan.cluster, &backup)?;
     Ok(output::answer(format, &restored, || restored.lines())?)
 }
@@ -83,7 +83,7 @@ pub(super) async fn force(options: &ForceNewCluster, format: Format) -> Result<(
     }
     let others = plan.peers.iter().filter(|(id, _)| **id != former.node_id);
     members.check_left_out(&Vec::from_iter(others.map(|(_, address)| address)))?;
-    let mut restored = plan.complete(&mut backup).await?;
+    let mut restored = plan.prepare(&mut backup).await?;
     restored.former_data = Some(stopped.replace(&plan.cluster, &backup)?);
     Ok(output::answer(format, &restored, || log_of(&former) + &restored.lines())?)
 }
@@ -144,8 +144,8 @@ impl RestorePlan {
         Ok(Self { replica, peers, secrets_key_file, wait_for_peers, cluster })
     }
 
-    /// Makes voters of all replicas in `--peers`, and gets the tables ready for them. Nothing is written yet.
-    async fn complete(&mut self, backup: &mut Backup) -> Result<Restored, Failure> {
+    /// Waits until all other replicas answer as empty, and removes masters and pending changes from the tables. It writes nothing.
+    async fn prepare(&mut self, backup: &mut Backup) -> Result<Restored, Failure> {
         let locked_keys = backup.locked_keys(self.secrets_key_file.as_deref());
         let locked_keys = locked_keys.map_err(Failure::usage)?;
         let begun = Instant::now();

@@ -48,11 +48,23 @@ async fn with_one_replica_down_then_with_two_and_then_from_a_directory() {
     assert_eq!((&read["source"], &read["digest"]), (&"directory".into(), &whole["digest"]));
     assert_eq!(read["cluster"], whole["cluster"]);
 
-    let behind = cluster.data_dir(1);
-    let older =
-        format!("backup save {} --overwrite --from-dir {}", file("whole"), behind.display());
+    // A higher index in another replica's directory does not prove that it has all earlier writes.
+    let replace = |name: &str, replica| {
+        let data = cluster.data_dir(replica);
+        format!("backup save {} --overwrite --from-dir {}", file(name), data.display())
+    };
+    signpost(&replace("other", 1), &[]).await.ok();
+    signpost(&replace("other", 2), &[]).await.says(&["may have writes that", "is kept as"]);
+    let files = files_in(&dir).len();
+    signpost(&replace("other", 2), &[]).await.ok();
+    assert_eq!(files_in(&dir).len(), files, "a backup of the same replica is replaced");
+    for replica in [1, 2] {
+        signpost(&replace("other", replica), &[]).await.ok();
+    }
+    assert_eq!(files_in(&dir).len(), files + 2, "a kept backup is never replaced");
+
     let kept = format!("whole.{}-{}", whole["cluster"].as_str().expect("a uuid"), whole["index"]);
-    signpost(&older, &[]).await.says(&["has a later index", &kept]);
+    signpost(&replace("whole", 1), &[]).await.says(&["has a later index", &kept]);
     assert!(dir.join(kept).exists());
 }
 
