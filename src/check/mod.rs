@@ -209,7 +209,7 @@ async fn problem_of(command: &mut Command, found: &mut Verdict) -> Option<String
             } else {
                 found
                     .warnings
-                    .extend(config.iter().filter_map(serve::broker::Prepared::wrong_host));
+                    .extend(config.iter().flat_map(serve::broker::Prepared::certificate_doubts));
             }
             config.err().map(|why| why.message)
         }

@@ -65,7 +65,7 @@ async fn of_replica(options: &mut namesrv::NamesrvArgs, found: &mut Verdict) {
     found.warnings.extend(replica_config::missing_secrets_key(options));
     let (mut listeners, own) = (replica_config::listeners(options), options.node_id);
     if is_known {
-        found.warnings.extend(replica_config::wrong_host(options));
+        found.warnings.extend(replica_config::certificate_doubts(options));
     } else {
         // The file may be that of any replica.
         for id in Vec::from_iter(options.peers.iter().map(|peer| peer.id)) {

@@ -63,9 +63,14 @@ pub(crate) struct Prepared {
 }
 
 impl Prepared {
-    /// A warning if the certificate is not for the advertised host.
-    pub(crate) fn wrong_host(&self) -> Option<String> {
-        certificates::wrong_host(&self.security, &self.advertised)
+    /// Warnings if the certificate is not valid now, or not for the advertised host.
+    pub(crate) fn certificate_doubts(&self) -> Vec<String> {
+        let dated =
+            self.security.keys().and_then(|keys| certificates::out_of_date("this broker", keys));
+        dated
+            .into_iter()
+            .chain(certificates::wrong_host(&self.security, &self.advertised))
+            .collect()
     }
 }
 

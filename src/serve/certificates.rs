@@ -31,7 +31,7 @@ pub(super) async fn watch(
         let now = SystemTime::now();
         let unusable = |why| {
             format!(
-                "{owner} cannot use its changed certificates, and would not start with them: {why}"
+                "{owner} cannot use its changed certificates, and would not work after a restart: {why}"
             )
         };
         let problem = (keys.reload_problem().map(unusable))
@@ -64,7 +64,7 @@ pub(super) async fn watch_host(port: PortSecurity, advertised: String) {
 
 /// A warning if the certificate of a port is not for the host that clients are told. It is no alarm, because clients may
 /// use other names only, or may not check the host.
-pub(crate) fn wrong_host(port: &PortSecurity, advertised: &str) -> Option<String> {
+pub(super) fn wrong_host(port: &PortSecurity, advertised: &str) -> Option<String> {
     let host = host_of(advertised);
     (!is_every_address(host) && !port.keys()?.is_for_host(host)).then(|| {
         format!(

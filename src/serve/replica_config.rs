@@ -10,6 +10,7 @@ use signpost_raft::config::Config as RaftConfig;
 use signpost_tls::{PortSecurity, TlsKeys};
 use uuid::Uuid;
 
+use super::certificates::{out_of_date, wrong_host};
 use super::ip_versions::{ClientsTry, Listener};
 use super::namesrv::NamesrvArgs;
 use crate::cli::tls::{PortProtocol, TlsOptions};
@@ -153,10 +154,13 @@ pub(crate) fn listeners(options: &NamesrvArgs) -> Vec<Listener> {
     listeners
 }
 
-/// A warning if the certificate of the HTTP port is not for its advertised host.
-pub(crate) fn wrong_host(options: &NamesrvArgs) -> Option<String> {
-    let (security, config) = (options.security.load().ok()?, raft_config(options).ok()?);
-    super::certificates::wrong_host(&security.http, &config.http_advertise)
+/// Warnings if the certificate is not valid now, or not for the advertised host of the HTTP port.
+pub(crate) fn certificate_doubts(options: &NamesrvArgs) -> Vec<String> {
+    let (Ok(security), Ok(config)) = (options.security.load(), raft_config(options)) else {
+        return Vec::new();
+    };
+    let dated = security.keys.and_then(|keys| out_of_date("this replica", &keys));
+    dated.into_iter().chain(wrong_host(&security.http, &config.http_advertise)).collect()
 }
 
 /// A warning if the replica has a certificate but no secrets key, which `signpost certs` always puts beside it.

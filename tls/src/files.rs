@@ -88,11 +88,18 @@ pub(crate) fn certificates(
     path: &Path,
     pem: &[u8],
 ) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    match CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>() {
+    match CertificateDer::pem_slice_iter(&tidied(pem)).collect::<Result<Vec<_>, _>>() {
         Ok(found) if found.is_empty() => Err(wrong(path, "no certificate in PEM".into())),
         Ok(found) => Ok(found),
         Err(error) => Err(wrong(path, format!("no certificate in PEM: {}", in_words(&error)))),
     }
+}
+
+/// Removes what editing and joining files puts before a BEGIN line: a byte-order mark, or an END line
+/// without its newline. The PEM parser would silently skip such a section.
+pub(crate) fn tidied(pem: &[u8]) -> Vec<u8> {
+    let text = String::from_utf8_lossy(pem).replace('\u{feff}', "");
+    text.replace("----------BEGIN", "-----\n-----BEGIN").into_bytes()
 }
 
 /// Why a text is no PEM. The library's own messages would show parts of the text as lists of numbers.

@@ -16,7 +16,7 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
 use crate::client_certificate::IfTrusted;
-use crate::files::{TlsError, TlsFiles, certificates, in_words, read_all, wrong};
+use crate::files::{TlsError, TlsFiles, certificates, in_words, read_all, tidied, wrong};
 use crate::names::{dns_names, replica_name_in, server_name, validity_of};
 use crate::verify::{AnyClient, ServerAnywhere, ServerCheck, provider};
 
@@ -66,14 +66,20 @@ impl TlsKeys {
     /// Reads the files again if they have changed. Returns whether they had. Open connections stay as they are.
     ///
     /// # Errors
-    /// As [`TlsKeys::load`]. What was read before stays in use.
+    /// As [`TlsKeys::load`]; or the certificate in use is valid now, and the new one is not. What was read before stays in use.
     pub fn reload(&self) -> Result<bool, TlsError> {
         let former = self.loaded();
         let bytes = read_all(&former.files, Some(&former.bytes))?;
         if bytes == former.bytes {
             return Ok(false);
         }
-        self.0.store(Arc::new(Loaded::parse(&former.files, bytes)?));
+        let new = Loaded::parse(&former.files, bytes)?;
+        if let (None, Some(why), Some(path)) =
+            (former.why_not_valid(), new.why_not_valid(), &new.files.certificate)
+        {
+            return Err(wrong(path, why.to_owned()));
+        }
+        self.0.store(Arc::new(new));
         Ok(true)
     }
 
@@ -97,6 +103,8 @@ impl TlsKeys {
                     // The files may be in the middle of a change, so the first failure means nothing yet.
                     if failures % WARNING_LOOKS == 2 {
                         tracing::warn!(%error, "changed certificates cannot be used; the former ones stay in use");
+                    }
+                    if failures >= 2 {
                         self.0.load().reload_problem.store(Some(Arc::new(error.to_string())));
                     }
                 }
@@ -105,7 +113,7 @@ impl TlsKeys {
         }
     }
 
-    /// Why [`TlsKeys::keep_fresh`] cannot use the changed files. A start with them would fail.
+    /// Why [`TlsKeys::keep_fresh`] cannot use the changed files.
     pub fn reload_problem(&self) -> Option<Arc<String>> {
         self.0.load().reload_problem.load_full()
     }
@@ -199,6 +207,16 @@ impl Loaded {
         })
     }
 
+    /// Why this process's own certificate is not valid now.
+    fn why_not_valid(&self) -> Option<&'static str> {
+        let (valid, now) = (validity_of(self.own.as_ref()?.cert.first()?)?, SystemTime::now());
+        match (now < valid.start, now > valid.end) {
+            (true, _) => Some("the certificate is not valid yet"),
+            (_, true) => Some("the certificate has expired"),
+            _ => None,
+        }
+    }
+
     /// The settings of outgoing connections.
     pub(crate) fn client(&self, check: ServerCheck) -> Result<Arc<ClientConfig>, rustls::Error> {
         let made = &self.outgoing[check as usize];
@@ -253,7 +271,7 @@ fn certified_key(
     key_path: &Path,
     key: &[u8],
 ) -> Result<CertifiedKey, TlsError> {
-    let key = PrivateKeyDer::from_pem_slice(key)
+    let key = PrivateKeyDer::from_pem_slice(&tidied(key))
         .map_err(|error| wrong(key_path, format!("no private key in PEM: {}", in_words(&error))))?;
     CertifiedKey::from_der(chain, key, &provider()).map_err(|error| match error {
         rustls::Error::InconsistentKeys(_) => {

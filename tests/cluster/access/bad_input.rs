@@ -144,6 +144,16 @@ async fn a_certificate_that_has_ended_proves_nothing_and_is_named() {
     // The certificate expires at the end of the second in which it was issued.
     let refusal = async || signpost(&line, &[]).await.result().err().ok_or("it is accepted");
     until("the replica's certificate is refused", refusal).await.says(&["expired"]);
+    let config = cluster.path("expired.toml");
+    let tls = certificates.dir("replica 1");
+    for section in [
+        "[namesrv]\ncluster-id = \"c\"\nnode-id = 1\npeers = \"1=127.0.0.1:7876\"",
+        "[broker]\nnamesrv = \"127.0.0.1:8876\"\nadvertise = \"127.0.0.1:10911\"",
+    ] {
+        fs::write(&config, format!("{section}\ntls-dir = {tls:?}\n")).expect("written");
+        let checked = signpost(&format!("config check {}", config.display()), &[]).await;
+        checked.exits(0, &["doubtful: a certificate of this", "has ended"]);
+    }
     let produce = format!("produce t --send-timeout 1ms {target}");
     let is_told = |ended: &Ended| ended.stderr.contains("expired");
     until_seen("so it is by produce", async || Ok::<_, ()>(signpost(&produce, &[]).await), is_told)

@@ -71,11 +71,33 @@ async fn a_renewed_certificate_is_for_new_connections_and_a_broken_one_for_none(
     let renewed = meet(&server, client.clone(), ServerCheck::Host).await.0.expect("served");
     assert_ne!(renewed, former);
 
+    let now = SystemTime::now();
+    for (valid, why) in [(now - 2 * DAY..now - DAY, "expired"), (now + DAY..now + 2 * DAY, "yet")] {
+        authority.keys_for(&["server.example"], valid);
+        assert_contains(&server.reload().expect_err(why), &["tls.crt", why]);
+    }
     fs::write(authority.files().key.expect("named"), "").expect("written");
     assert_contains(&server.reload().expect_err("there is no key"), &["tls.key"]);
     assert_eq!(meet(&server, client, ServerCheck::Host).await.0.expect("served"), renewed);
 
     tokio::try_join!(say_hello(open), answer(accepted)).expect("it is still open");
+}
+
+#[tokio::test]
+async fn no_authority_is_dropped_from_a_file_that_was_joined_or_edited() {
+    let both = [TestAuthority::new(), TestAuthority::new()];
+    let [one, two] = both.each_ref().map(|of| fs::read_to_string(of.dir.path().join("ca.crt")));
+    let (one, two) = (one.expect("read"), two.expect("read"));
+    let joined = both[0].dir.path().join("joined");
+    for text in [format!("\u{feff}{one}\u{feff}{two}"), format!("{}{two}", one.trim_end())] {
+        fs::write(&joined, &text).expect("written");
+        let files = TlsFiles { authority: Some(joined.clone()), ..TlsFiles::default() };
+        let trust = TlsKeys::load(files).expect(&text);
+        for authority in &both {
+            let server = authority.keys(&["server.example"]);
+            meet(&server, trust.clone(), ServerCheck::Host).await.0.expect(&text);
+        }
+    }
 }
 
 #[tokio::test]
