@@ -124,7 +124,7 @@ fn scalar(text: &str) -> Result<String, String> {
             values.next().and_then(Result::ok)
         }
         Some('\'') => {
-            // Two quotes would stand for one in the value, which no key has.
+            // YAML writes a quote as two quotes. No key has one, so such a value is refused.
             let quoted = text[1..].split_once('\'').filter(|(_, rest)| !rest.starts_with('\''));
             quoted.map(|(value, _)| value.to_owned())
         }

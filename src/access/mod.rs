@@ -190,8 +190,8 @@ async fn rotate(
         && old.contains(&&*format!("key:{access_key}"))
     {
         return Err(Failure::failed(format!(
-            "{name} has the AccessKey {access_key} already: give the new key another one, so that both are valid \
-             side by side; or end the old one first, by `revoke {name} --proof key:{access_key}`"
+            "{name} has the AccessKey {access_key} already. If you are repeating this command, nothing is left to do. \
+             Otherwise choose another AccessKey, so that both are valid side by side; or end the old one first, by `revoke {name} --proof key:{access_key}`"
         )));
     }
     give(client, name, &prepared, format).await?;

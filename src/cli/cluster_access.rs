@@ -74,12 +74,22 @@ impl ClusterAccess {
     pub(crate) async fn keep_token_fresh(self, client: Client) {
         // A pipe cannot be read again.
         let Some(_) = self.token_file.as_ref().filter(|file| file.is_file()) else { return };
+        let mut failures = 0_u32;
         loop {
             tokio::time::sleep(LOOK_INTERVAL).await;
             let access = self.clone();
             match tokio::task::spawn_blocking(move || access.token()).await {
-                Ok(Ok(token)) => client.set_token(token),
-                Ok(Err(why)) => tracing::debug!("{why}: the former token stays in use"),
+                Ok(Ok(token)) => {
+                    failures = 0;
+                    client.set_token(token);
+                }
+                Ok(Err(why)) => {
+                    failures = failures.saturating_add(1);
+                    // The file may be in the middle of a change, so the first failure means nothing yet.
+                    if failures == 2 {
+                        tracing::warn!("{why}; the former token stays in use");
+                    }
+                }
                 Err(error) => tracing::error!(%error, "the token could not be looked at"),
             }
         }
@@ -146,6 +156,16 @@ mod tests {
             assert_eq!(access.token().expect("read").expect("a token").reveal(), "a-token");
             assert!(access.tls.load().expect("read").expect("keys").can_serve());
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_token_file_that_stays_unusable_is_reported_once() {
+        let (log, _listening) = signpost_testkit::logs::listen_at(tracing::Level::WARN);
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        let access: ClusterAccess = parse(&format!("--token-file {}", file.path().display()));
+        let client = access.client(&["h:1".to_owned()], Options::default()).expect("a client");
+        let _ = tokio::time::timeout(5 * LOOK_INTERVAL, access.keep_token_fresh(client)).await;
+        assert_eq!(log.lines("is empty; the former token stays in use").len(), 1);
     }
 
     #[test]

@@ -54,7 +54,7 @@ impl SecretsKey {
 
     /// The key from its text. Returns `None` if the text is not a key.
     fn parse(text: &str) -> Option<Self> {
-        let bytes = STANDARD.decode(text.trim()).ok()?;
+        let bytes = STANDARD.decode(text.trim_start_matches('\u{feff}').trim()).ok()?;
         // This fails if the length is wrong.
         Some(Self(LessSafeKey::new(UnboundKey::new(&AES_256_GCM, &bytes).ok()?)))
     }

@@ -179,7 +179,7 @@ impl AccessTable {
             return Ok(None);
         }
         if let Some(owner) = self.owners.get(&*label) {
-            // Two tokens may have the same label. A key may get another secret.
+            // A signing key's secret may be replaced. Any other equal label is a conflict, even that of two different tokens.
             let replaces = owner == name && matches!(proof, Proof::SigningKey { .. });
             if !replaces {
                 return Err(AccessConflict::ProofTaken { label, credential: owner.to_string() });

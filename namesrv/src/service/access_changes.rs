@@ -61,7 +61,7 @@ impl NameService {
     }
 
     /// Changes the mode as the leader. The rules are only enforced if no member has calls that would then be refused,
-    /// unless the caller insists. The caller stays an administrator, because this call needs one in every mode.
+    /// unless the caller insists. This cannot lock the caller out, because the call needs an administrator in every mode.
     pub(super) async fn lead_mode_change(
         &self,
         caller: &Caller,
@@ -126,7 +126,14 @@ impl NameService {
                         require(secret.expose() != SHIPPED_SECRET, "secretKey", expected)
                     }
                     Proof::Certificate { name } => {
-                        require_text("certificate", name, NAME_BYTES_MAX)
+                        require_text("certificate", name, NAME_BYTES_MAX)?;
+                        let fits = |c: char| c.is_ascii_alphanumeric() || ".-_*".contains(c);
+                        let expected = "a DNS name of the certificate, such as a.broker.signpost, without a final dot";
+                        require(
+                            name.chars().all(fits) && !name.ends_with('.'),
+                            "certificate",
+                            expected,
+                        )
                     }
                     Proof::Token { .. } | Proof::Network { .. } => Ok(()),
                 }

@@ -116,7 +116,7 @@ impl SigningSecrets {
     /// Decrypts, as the leader, a secret that is to enter the log.
     ///
     /// # Errors
-    /// This replica lacks the key for this secret or for earlier ones. Then others may lack it, too.
+    /// This replica cannot decrypt this secret or a stored one, so the replicas' keys differ.
     pub(super) fn decrypt_new(
         &self,
         credential: &str,
@@ -162,7 +162,7 @@ impl SigningSecrets {
     fn explain(&self, missing: usize) -> String {
         let cause = match &self.key {
             None => "it has no secrets key",
-            Some(_) => "its secrets key is not that of the replica that has taken them",
+            Some(_) => "its secrets key is not the one that encrypted them",
         };
         format!(
             "this replica cannot decrypt {missing} signing secrets, because {cause}: give it the key that has \

@@ -197,7 +197,7 @@ async fn signing_keys_need_the_same_secrets_key_on_all_replicas() {
     let log = format!("{:?}", pair.leader_log.proposed());
     assert!(log.contains("key:ak") && !log.contains("not-a-real-secret"));
 
-    for (other_key, words) in [(None, "it has no secrets key"), (Some(2), "is not that of")] {
+    for (other_key, words) in [(None, "it has no secrets key"), (Some(2), "is not the one")] {
         let (log, service) = replica(3, other_key);
         assert!(!service.alarms.stands(SECRETS_KEY));
         pair.leader_log.proposed().into_iter().for_each(|command| drop(log.apply(command)));
@@ -235,6 +235,11 @@ async fn a_secrets_key_file_that_a_restart_could_not_use_raises_an_alarm() {
     let alarm = alarm_with(secrets_key_file(2).path());
     assert_contains(&alarm, &["after a restart", "holds another key"]);
     assert!(service.access.signer("ak").is_ok(), "the key of the start stays in use");
+    for name in ["CN=second", "authority/broker-b/tls.crt", "second.example."] {
+        let proof = NewProof::Certificate(name.into());
+        let added = ops(&pair.leader).add_proof("ops".into(), proof, deadline).await;
+        assert_contains(&added.expect_err(name), &["a DNS name"]);
+    }
     let name = NewProof::Certificate("second.example".into());
     ops(&pair.leader).add_proof("ops".into(), name, deadline).await.expect("added");
     drop(log.apply(pair.leader_log.proposed().pop().expect("a command")));
