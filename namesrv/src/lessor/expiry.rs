@@ -115,6 +115,12 @@ impl Lessor {
         if !verdict.allows_removal() {
             return Vec::new();
         }
+        if verdict == (BrakeVerdict::Recovered { was_released: false }) {
+            state.leases.extend_missing(Instant::now());
+            if cause == ExpiryCause::Silent {
+                return Vec::new();
+            }
+        }
         let unless_renewed_after = (cause == ExpiryCause::Closed).then_some(round.started);
         brokers
             .retain(|(key, epoch)| state.leases.mark_expiring(key, *epoch, unless_renewed_after));
@@ -200,7 +206,7 @@ impl Lessor {
             }
             BrakeVerdict::Recovered { was_released } => {
                 tracing::info!(
-                    "few enough brokers are missing again: the mass-expiry brake is off"
+                    "the number of missing brokers is back within the limit: the mass-expiry brake is off"
                 );
                 if !was_released {
                     self.alarms.clear(MASS_EXPIRY);

@@ -24,6 +24,8 @@ struct Lease {
     suspected: bool,
     /// Whether the broker's connections and port show that its process has ended. The brake then counts it as missing.
     process_ended: bool,
+    /// Whether [`Leases::extend_missing`] has extended it since its last renewal.
+    was_extended: bool,
     state: LeaseState,
 }
 
@@ -75,8 +77,15 @@ pub(super) struct Leases {
 impl Lease {
     /// A live lease with its full ttl.
     fn new(epoch: Index, ttl: Duration, now: Instant) -> Self {
-        let state = LeaseState::Live;
-        Self { epoch, ttl, deadline: now + ttl, suspected: false, process_ended: false, state }
+        Self {
+            epoch,
+            ttl,
+            deadline: now + ttl,
+            suspected: false,
+            process_ended: false,
+            was_extended: false,
+            state: LeaseState::Live,
+        }
     }
 }
 
@@ -139,6 +148,18 @@ impl Leases {
             lease.suspected = false;
         }
         extended
+    }
+
+    /// Extends each silent broker's lease to now + ttl / 2. After a partition, the brake ends before all brokers have
+    /// renewed, so the others need more time. A lease gets this only once. Otherwise a brake that goes on and off could
+    /// keep a dead broker registered.
+    pub(super) fn extend_missing(&mut self, now: Instant) {
+        for lease in self.by_key.values_mut().filter(|lease| !lease.was_extended) {
+            let extended = now + lease.ttl / 2;
+            if lease.deadline < extended {
+                (lease.deadline, lease.suspected, lease.was_extended) = (extended, false, true);
+            }
+        }
     }
 
     fn resolve_unknown_expiries(&mut self, round_started: Instant) {

@@ -7,7 +7,7 @@
 //! | rule | kept in |
 //! | --- | --- |
 //! | a heartbeat waits for a new read-index round, and is then checked against tables that have reached the round's index | [`Lessor::heartbeat`] |
-//! | a new term, or a long gap between rounds, restarts each lease's ttl | [`Lessor::note_round`], [`leases`] |
+//! | a new term, or a long gap between rounds, restarts each lease's ttl | [`Lessor::note_round_locked`], [`leases::Leases::confirm`] |
 //! | no lease is renewed while its expiry is being decided | [`Lessor::renew`], [`expiry`] |
 //! | an expiry needs a confirmed round; a silent broker must be overdue in two consecutive scans | [`expiry`] |
 //!

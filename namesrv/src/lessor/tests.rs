@@ -236,6 +236,23 @@ async fn of_twenty_brokers_twelve_cut_off_lose_none_until_the_brake_is_released(
 }
 
 #[tokio::test(start_paused = true)]
+async fn brokers_that_return_one_by_one_from_a_partition_all_stay() {
+    let (scene, mut brokers) = (Scene::new(), Vec::new());
+    for name in (0..12).map(|number| format!("b{number}")) {
+        brokers.push((scene.add_broker(&name).await, name));
+    }
+    sleep(2 * TTL).await;
+    let (_, dead) = brokers.pop().expect("twelve");
+    for (epoch, name) in &brokers {
+        scene.keep(name, *epoch);
+        sleep(SOON).await;
+    }
+    assert!(!scene.service.counters().brake_holds);
+    within(TTL / 2, || !scene.is_alive(&dead)).await;
+    assert!(brokers.iter().all(|(_, name)| scene.is_alive(name)));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_former_leader_keeps_no_brake_and_no_alarm_that_only_a_leader_can_release() {
     let scene = Scene::new();
     for number in 0..6 {
@@ -360,7 +377,8 @@ async fn an_expiry_that_waits_for_its_turn_is_dropped_when_another_replica_has_l
     while scene.log.decide(Decision::Apply) {}
     sleep(TTL - SCAN).await;
     assert_eq!(scene.tables().registrations().count(), 1);
-    within(SOON + SCAN, || scene.tables().registrations().count() == 0).await;
+    // The other expiries have made the brake hold for a ttl.
+    within(TTL / 2 + SOON + SCAN, || scene.tables().registrations().count() == 0).await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -127,6 +127,16 @@ fn it_lets_go_after_its_longest_time_once_and_holds_again_only_after_recovery() 
 }
 
 #[test]
+fn a_silent_broker_gets_more_time_only_once() {
+    let mut scene = BrakeScene::of(1);
+    for left in [TTL / 2, Duration::ZERO] {
+        scene.now += TTL;
+        scene.leases.extend_missing(scene.now);
+        assert_eq!(scene.leases.left(&key(0), scene.now), Some(left));
+    }
+}
+
+#[test]
 fn those_who_closed_all_their_connections_count_before_they_are_gone() {
     let mut scene = BrakeScene::of(20);
     scene.close(0..10);
