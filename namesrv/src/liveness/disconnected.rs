@@ -24,7 +24,7 @@ struct DisconnectedBroker {
     told: Instant,
     /// When the last direct report arrived: see [`Disconnected::add`].
     told_directly: Instant,
-    /// Its lease does not end before this.
+    /// When the leader asks about it next. It is not removed before this time.
     due: Instant,
     /// One grace after the first report. A replica that was restarted or removed cannot say when its connections
     /// ended, so `due` is never moved before this time.
@@ -37,6 +37,8 @@ struct DisconnectedBroker {
     /// When the leader first asked and found the broker gone. `None` means that the latest answers do not show that it
     /// is gone.
     found_gone: Option<Instant>,
+    /// Whether the grace of its last report has passed without a decision, so that `due` is only the next retry.
+    is_retried: bool,
 }
 
 /// The disconnected brokers that the leader was told of in its term.
@@ -73,7 +75,7 @@ impl Disconnected {
         let due = now + self.grace;
         match self.brokers.get_mut(key) {
             Some(entry) if entry.epoch == epoch => {
-                (entry.told, entry.told_directly) = (now, now);
+                (entry.told, entry.told_directly, entry.is_retried) = (now, now, false);
                 if !entry.is_asked_about && entry.found_gone.is_none() {
                     entry.due_before.get_or_insert(entry.due);
                     entry.due = due;
@@ -89,6 +91,7 @@ impl Disconnected {
                     due_before: None,
                     is_asked_about: former.is_some_and(|former| former.is_asked_about),
                     found_gone: None,
+                    is_retried: false,
                 };
                 self.brokers.insert(key.clone(), entry);
             }
@@ -107,14 +110,21 @@ impl Disconnected {
     /// When the members must be asked next.
     pub(crate) fn next_due(&self) -> Option<Instant> {
         let waiting = self.brokers.values().filter(|entry| !entry.is_asked_about);
-        waiting.map(|entry| entry.due.min(entry.due_before.unwrap_or(entry.due))).min()
+        waiting.map(DisconnectedBroker::next).min()
     }
 
     /// The brokers to ask about now, at most `max`, in the order in which they are due. The grace of some has not
-    /// passed yet: the brake must count them before the first lease ends.
+    /// passed yet: the brake must count them before the first lease ends. It already counts those that were found gone.
     pub(crate) fn take(&mut self, max: usize, now: Instant) -> Vec<(BrokerKey, Index)> {
-        let soon = now + self.grace;
-        let is_waiting = |entry: &DisconnectedBroker| !entry.is_asked_about && entry.due <= soon;
+        // A broker that was found gone takes no others along again. They were asked about when it was found.
+        let due =
+            self.brokers.values().filter(|entry| !entry.is_asked_about && entry.next() <= now);
+        let only_repeats = due.map(|entry| entry.found_gone.is_some()).min() == Some(true);
+        let is_waiting = |entry: &DisconnectedBroker| {
+            let is_known = only_repeats || entry.found_gone.is_some();
+            let ahead = if is_known { Duration::ZERO } else { self.grace };
+            !entry.is_asked_about && entry.due <= now + ahead
+        };
         let waiting = self.brokers.iter_mut().filter(|(_, entry)| is_waiting(entry));
         let mut waiting: Vec<_> = waiting.collect();
         waiting.sort_by_key(|(_, entry)| entry.due);
@@ -131,13 +141,14 @@ impl Disconnected {
     }
 
     /// Schedules another inquiry, because the answers to the one at `asked` decided nothing. If the grace had passed by
-    /// then, the next inquiry waits for another grace.
+    /// then, the next inquiry waits for another grace. So brokers that were asked about together stay together, and
+    /// do not each begin an inquiry about all.
     pub(crate) fn retry_undecided(&mut self, key: &BrokerKey, asked: Instant) {
         let pause = self.grace.max(self.paced());
         if let Some(entry) = self.brokers.get_mut(key) {
             entry.not_found_gone(self.grace);
-            if entry.due <= asked {
-                entry.due = asked + pause;
+            if entry.due <= asked || entry.is_retried {
+                (entry.due, entry.is_retried) = (entry.due.max(asked + pause), true);
             }
         }
     }
@@ -202,6 +213,11 @@ impl Disconnected {
 }
 
 impl DisconnectedBroker {
+    /// When the members must be asked about it.
+    fn next(&self) -> Instant {
+        self.due.min(self.due_before.unwrap_or(self.due))
+    }
+
     /// Records that the answers have arrived and that the broker may be alive. The last report then gets its whole
     /// grace.
     fn not_found_gone(&mut self, grace: Duration) {
@@ -329,6 +345,27 @@ mod tests {
         names.iter().for_each(|name| lost.retry_undecided(&master(name), asked));
         assert_eq!(lost.take(9, asked + 3 * GRACE), []);
         assert_eq!(lost.next_due(), Some(asked + 5 * GRACE));
+    }
+
+    #[test]
+    fn brokers_that_were_reported_one_by_one_are_each_asked_about_once_a_grace() {
+        for first_gone in ["b", "b2", "c"] {
+            let (mut lost, start) = reported([]);
+            for number in 0..40 {
+                lost.add(&master(&format!("b{number}")), EPOCH, start + GRACE * number / 40);
+            }
+            let mut questions = 0;
+            while let Some(now) = lost.next_due().filter(|due| *due < start + 13 * GRACE) {
+                for (key, epoch) in lost.take(99, now) {
+                    questions += usize::from(now >= start + 3 * GRACE);
+                    match *key.name >= *first_gone {
+                        true => lost.retry_gone(&key, epoch, now),
+                        false => lost.retry_undecided(&key, now),
+                    }
+                }
+            }
+            assert_eq!(questions, 40 * 10, "gone from {first_gone} on");
+        }
     }
 
     #[test]
