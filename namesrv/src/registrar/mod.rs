@@ -62,7 +62,10 @@ impl NameService {
             // left out, the gateway gets no digest. So it sends the next registration to the leader in full.
             let has_all_topics = std::ptr::eq(register, listed);
             let register = &*with_next_incarnation_if_reconnected(&view.tables, register, former);
-            let command = match (view.tables.admit(register), confirmed.take()) {
+            let register = &*with_live_state_version(&view.tables, register);
+            let admission = refuse_former_role(&view.tables, register)
+                .map_or_else(|| view.tables.admit(register), Err);
+            let command = match (admission, confirmed.take()) {
                 (Ok(Admission::Change(change)), _) => {
                     let mut difference = change.to_difference(register);
                     difference.gone.extend(deleted_from_routes(&view.tables, register));
@@ -215,8 +218,8 @@ impl NameService {
     }
 }
 
-/// The topics that a stock broker has registered before, and that neither this registration nor the routes have. Its
-/// registrations add to each other, so such topics would otherwise be remembered for as long as it runs.
+/// The topics that a stock broker has registered before, and that neither this registration nor the routes have. A stock
+/// registration does not remove earlier topics, so these would otherwise stay until the epoch ends.
 fn deleted_from_routes(tables: &RouteTables, register: &Register) -> Vec<Topic> {
     let name = &register.key.name;
     // An incremental registration has one topic, and says nothing of the others.
@@ -246,6 +249,41 @@ fn with_next_incarnation_if_reconnected<'a>(
         }
         _ => Cow::Borrowed(register),
     }
+}
+
+/// Keeps the registered state version if the new one is lower, but counter and timestamp are not. A stock broker that has left
+/// controller mode starts with its stored state version, and lowers it to 0 with its next change. Without this rule, its
+/// later registrations would be ignored as older.
+///
+/// This rule and the next are the leader's alone, so that `apply` gives the same result in every release.
+fn with_live_state_version<'a>(tables: &RouteTables, register: &'a Register) -> Cow<'a, Register> {
+    let live = tables.registration(&register.key).filter(|live| {
+        let (old, new) = (live.data_version, register.data_version);
+        (register.protocol, register.claim, &*register.address)
+            == (Protocol::Remoting, None, &*live.address)
+            && new.state_version < old.state_version
+            && new.counter >= old.counter
+            && new.timestamp >= old.timestamp
+    });
+    live.map_or(Cow::Borrowed(register), |live| {
+        let mut raised = register.clone();
+        raised.data_version.state_version = live.data_version.state_version;
+        Cow::Owned(raised)
+    })
+}
+
+/// Refuses a delayed slave registration of a stock broker that is now the master. Accepting it would remove the master's
+/// registration, because both have the same address.
+fn refuse_former_role(tables: &RouteTables, register: &Register) -> Option<Refusal> {
+    if register.protocol != Protocol::Remoting || register.key.id == 0 {
+        return None;
+    }
+    let master = tables.registration(&BrokerKey { id: 0, ..register.key.clone() })?;
+    let (of_master, own) = (master.data_version, register.data_version);
+    let is_earlier =
+        own.state_version < of_master.state_version && own.timestamp < of_master.timestamp;
+    (is_earlier && *master.address == *register.address)
+        .then(|| Refusal::LiveElsewhere { address: register.address.clone() })
 }
 
 #[cfg(test)]

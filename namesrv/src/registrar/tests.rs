@@ -172,6 +172,38 @@ async fn a_stock_broker_s_deleted_topics_are_forgotten_at_its_next_full_registra
     assert_eq!(topics(&scene), ["A", "C", "D"]);
 }
 
+/// Stock broker "a" with this id, and the data version with this state version and counter.
+fn versioned(id: u64, state_version: i64, counter: i64, topics: &[&str]) -> Register {
+    let data_version = DataVersion { state_version, counter, timestamp: 1_000 + counter };
+    Register { key: BrokerKey { id, ..master("a") }, data_version, ..stock_master("a", topics) }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stock_broker_that_has_left_controller_mode_gets_routes_for_new_topics() {
+    let scene = Scene::new();
+    for (state, counter, new) in [(1, 5, "A"), (0, 6, "B"), (0, 7, "C"), (0, 6, "Late")] {
+        let register = versioned(0, state, counter, &["T", new]);
+        scene.register_stock(register, None).await.expect("registered");
+    }
+    assert_eq!(topics(&scene), ["A", "B", "C", "T"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_late_registration_as_a_slave_does_not_remove_the_promoted_master() {
+    let scene = Scene::new();
+    let register = async |id, state, counter| {
+        let answer = scene.register_stock(versioned(id, state, counter, &["A", "B"]), None).await;
+        let ids = scene.tables().registrations_of("a").map(|live| live.key.id).collect::<Vec<_>>();
+        (answer.is_ok(), ids)
+    };
+    assert_eq!(register(2, 1, 5).await, (true, vec![2]));
+    assert_eq!(register(0, 2, 6).await, (true, vec![0]));
+    assert_eq!(register(2, 1, 5).await, (false, vec![0]));
+    assert_eq!(register(2, 3, 7).await, (true, vec![2]), "it has become a slave again");
+    assert_eq!(register(0, 4, 8).await, (true, vec![0]));
+    assert_eq!(register(1, 0, 8).await, (true, vec![1]), "it has left controller mode");
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_stock_broker_begins_anew_only_where_its_former_connection_renewed_the_live_epoch() {
     let scene = Scene::new();
