@@ -2,7 +2,7 @@
 //! which cannot be changed over this protocol. Source: RocketMQ 5.3.3 `DefaultRequestProcessor`, `RouteInfoManager`.
 //!
 //! `mqadmin` sends each request to every name server that it knows, so each change arrives once for
-//! every replica. Repeating a change has no effect.
+//! every replica. A repeat has no effect, unless another change has come in between.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

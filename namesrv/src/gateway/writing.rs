@@ -26,13 +26,13 @@ impl Shared {
     }
 }
 
-/// Answers with the result of a task. If the task panics or is cancelled, the outcome is unknown for the reason `if_cut`.
+/// Answers with the result of a task. If the task panics or is cancelled, the outcome is unknown for this `reason`.
 pub(super) fn answer_of(
     task: JoinHandle<Result<RemotingCommand, ServiceError>>,
-    if_cut: &'static str,
+    reason: &'static str,
 ) -> Handled {
     Ok(Reply::later(async move {
-        let result = task.await.unwrap_or_else(|_| Err(ServiceError::unknown(if_cut)));
+        let result = task.await.unwrap_or_else(|_| Err(ServiceError::unknown(reason)));
         result.unwrap_or_else(|error| failed(&error))
     }))
 }
@@ -47,18 +47,46 @@ pub(super) async fn until_led<T, F: Future<Output = Result<T, ServiceError>>>(
 }
 
 /// Tries until an attempt succeeds, fails with an error that is not temporary, or has no time for another
-/// one. Returns the result of the last attempt.
-pub(super) async fn retry<T, E, F: Future<Output = Result<T, E>>>(
+/// one. After an attempt with an unknown outcome, no error says that nothing was done: that attempt may still be applied.
+pub(super) async fn retry<T, F: Future<Output = Result<T, ServiceError>>>(
     deadline: Instant,
-    is_temporary: impl Fn(&E) -> bool,
+    is_temporary: fn(&ServiceError) -> bool,
     attempt: impl Fn() -> F,
-) -> Result<T, E> {
+) -> Result<T, ServiceError> {
+    let mut unknown = None;
     loop {
-        match attempt().await {
-            Err(error) if is_temporary(&error) && Instant::now() + RETRY_INTERVAL < deadline => {
-                sleep(RETRY_INTERVAL).await;
+        let error = match attempt().await {
+            Err(error) if is_temporary(&error) => error,
+            Err(error @ (ServiceError::Unavailable(_) | ServiceError::Overloaded { .. })) => {
+                return Err(unknown.unwrap_or(error));
             }
             done => return done,
+        };
+        if Instant::now() + RETRY_INTERVAL >= deadline {
+            return Err(unknown.unwrap_or(error));
         }
+        if matches!(error, ServiceError::Unknown { .. }) {
+            unknown = Some(error);
+        }
+        sleep(RETRY_INTERVAL).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::errors::Unavailable;
+
+    #[tokio::test(start_paused = true)]
+    async fn an_unknown_outcome_stays_unknown_when_later_attempts_find_no_leader() {
+        let (start, lost) = (Instant::now(), || ServiceError::unknown("the answer was lost"));
+        let attempt = || async {
+            Err::<(), _>(if start.elapsed().is_zero() {
+                lost()
+            } else {
+                Unavailable::NoLeader.into()
+            })
+        };
+        assert_eq!(retry(start + 5 * RETRY_INTERVAL, |_| true, attempt).await, Err(lost()));
     }
 }

@@ -165,8 +165,8 @@ impl Registrations {
         self.arrive_in(&mut self.requests.lock(), connection, key, address)
     }
 
-    /// Records a request once more, if an unregistration before it has removed its record. Otherwise nobody would be told
-    /// of the end of its connection.
+    /// Records the broker again if an earlier unregistration has removed its record. Otherwise the leader would not learn
+    /// when this connection ends.
     pub(super) fn arrive_again(
         &self,
         id: u64,

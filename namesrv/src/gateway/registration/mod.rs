@@ -192,17 +192,18 @@ impl Registrations {
         };
         let deadline = deadline + permit.more_time;
         self.compared.fetch_add(1, Ordering::Relaxed);
-        let may_succeed_later =
-            |error: &_| matches!(error, RegistrationError::Service(why) if is_temporary(why));
-        let compared = retry(deadline, may_succeed_later, || async {
+        let compared = retry(deadline, is_temporary, || async {
             let read = timeout_at(deadline, self.read(&pending, &permit)).await;
-            let register = read.map_err(|_| ServiceError::overloaded("registrations"))??;
+            let register = match read.map_err(|_| ServiceError::overloaded("registrations"))? {
+                Ok(register) => register?,
+                Err(unreadable) => return Ok(Err(unreadable)),
+            };
             let former = self.requests.lock().broker(*connection, key).and_then(|of| of.former);
             let registering = caller.register_stock(register, former, deadline);
-            Ok(poll_blocking_if(permit.is_large, registering).await?)
+            poll_blocking_if(permit.is_large, registering).await.map(Ok)
         });
         match compared.await {
-            Ok(compared) => {
+            Ok(Ok(compared)) => {
                 let unchanged = compared.content_digest.map(|digest| (*hash, digest));
                 let (epoch, address) = (compared.registered.epoch, &header.broker_addr);
                 if let Some(broker) = self.requests.lock().broker(*connection, key) {
@@ -214,9 +215,9 @@ impl Registrations {
                 self.after_renewal(*connection, key, has_ended);
                 self.registered(compared.registered.master)
             }
-            Err(RegistrationError::Body(error)) => unreadable(&error),
-            // A later master at another address holds this name and id. RocketMQ answers with success, and does nothing.
-            Err(RegistrationError::Service(ServiceError::LiveElsewhere { address })) => {
+            Ok(Err(error)) => unreadable(&error),
+            // A broker that became master later holds this name and id, or this address. RocketMQ answers with success, and does nothing.
+            Err(ServiceError::LiveElsewhere { address }) => {
                 tracing::warn!(
                     broker = %key.name, cluster = %key.cluster, id = key.id, holder = %address,
                     claimed_by = %header.broker_addr,
@@ -225,24 +226,25 @@ impl Registrations {
                 );
                 self.registered(None)
             }
-            Err(RegistrationError::Service(ServiceError::Expired)) => {
+            Err(ServiceError::Expired) => {
                 RemotingCommand::error(response::SYSTEM_ERROR, "register broker failed")
             }
-            Err(RegistrationError::Service(error)) => failed(&error),
+            Err(error) => failed(&error),
         }
     }
 
+    /// Parses a registration, and then checks its content.
     async fn read(
         &self,
         pending: &Arc<PendingRegistration>,
         permit: &ParsePermit<'_>,
-    ) -> Result<Register, RegistrationError> {
+    ) -> Result<Result<Register, ServiceError>, BodyError> {
         let (pending, service) = (Arc::clone(pending), Arc::clone(&self.service));
         let read = move || {
             let PendingRegistration { request, header, key, .. } = &*pending;
             let version = request.version;
             let body = RegisterBody::decode(header, version, &request.body, INFLATED_BYTES_MAX)?;
-            Ok(register_of(key.clone(), header, body, &service.config)?)
+            Ok(register_of(key.clone(), header, body, &service.config))
         };
         if permit.is_large { self.decoder.on_own_thread(read).await } else { read() }
     }
@@ -319,13 +321,6 @@ fn is_temporary(error: &ServiceError) -> bool {
 /// The answer to a registration that cannot be parsed.
 fn unreadable(error: &BodyError) -> RemotingCommand {
     RemotingCommand::error(response::SYSTEM_ERROR, error.to_string())
-}
-
-/// Why a registration failed.
-#[derive(derive_more::From)]
-enum RegistrationError {
-    Body(BodyError),
-    Service(ServiceError),
 }
 
 /// The hash of everything that a registration is parsed from.

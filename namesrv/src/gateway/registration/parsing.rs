@@ -26,7 +26,7 @@ use crate::routes::command::{
 const NAME_BYTES_MAX: usize = 255;
 const ADDRESS_BYTES_MAX: usize = 512;
 /// The longest topic name in bytes. RocketMQ's names have at most 127, and 255 if they contain a group.
-const TOPIC_BYTES_MAX: usize = 512;
+const REGISTERED_TOPIC_BYTES_MAX: usize = 512;
 
 /// The key of a broker.
 ///
@@ -67,7 +67,7 @@ pub(super) fn register_of(
         }
     };
     let listed = topics.len();
-    topics.retain(|topic, _| require_text("topic", topic, TOPIC_BYTES_MAX).is_ok());
+    topics.retain(|topic, _| require_text("topic", topic, REGISTERED_TOPIC_BYTES_MAX).is_ok());
     warn("topics with unusable names", listed - topics.len());
     // A mapping is one row, and so are all filter servers. A replica of the first release stops at a row above 8 MiB.
     mapping_infos.retain(|topic, _| topics.get(topic).is_some());
@@ -120,7 +120,7 @@ fn queues_of(config: &TopicConfig) -> QueueConfig {
 
 fn is_bounded(info: &TopicQueueMappingInfo) -> bool {
     let names = [info.bname.len(), info.scope.len(), info.topic.len()];
-    names.iter().all(|bytes| *bytes <= TOPIC_BYTES_MAX)
+    names.iter().all(|bytes| *bytes <= REGISTERED_TOPIC_BYTES_MAX)
         && info.curr_id_map.len() <= QUEUES_MAX as usize
 }
 

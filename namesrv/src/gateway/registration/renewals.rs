@@ -79,7 +79,7 @@ pub(in crate::gateway) fn query_version(admitted: Admitted<'_>) -> Handled {
         let is_live = renewal.await?;
         let stored = |view: &View| stored_version(view, &key, &broker_addr);
         let stored = service.reads().with_local_view(stored)?;
-        // If only the leader or only this replica knows the broker, it registers again, which does no harm.
+        // The broker is told to register again, unless both the leader and this replica know it.
         let Some(stored) = stored.filter(|_| is_live) else { return Ok(version_answer(true)) };
         Ok(version_answer(Some(stored) != asked).with_body(stored.to_json(request.version)))
     };
