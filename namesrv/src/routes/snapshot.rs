@@ -54,7 +54,7 @@ impl RouteTables {
                 if let Row::Live(live) = &row { Some(content_records(live)) } else { None };
             std::iter::once(Record::Row(row)).chain(content.into_iter().flatten())
         });
-        // Earlier releases cannot read a history.
+        // The history is saved only after the upgrade is finished, because earlier releases cannot read it.
         let history = (self.cluster_version >= ACCESS_VERSION).then(|| {
             let history = self.history.clone();
             let events = history.clone().into_events().map(Record::Event);
@@ -83,9 +83,8 @@ impl RouteTables {
         restored.digest = head.ok_or("the route tables have no head record")?;
         restored.names = restored.derive_names();
         restored.check().map_err(|error| format!("the route tables were damaged: {error}"))?;
-        if restored.cluster_version >= ACCESS_VERSION
-            && checksum != Some(restored.history.checksum())
-        {
+        // The first release saves no history, even if it runs after the upgrade was finished.
+        if checksum.unwrap_or(History::after(index).checksum()) != restored.history.checksum() {
             return Err("the history of the route tables was damaged".into());
         }
         restored.changes.everything = true;
@@ -206,4 +205,21 @@ fn pack(records: impl Iterator<Item = Record>) -> impl Iterator<Item = Section> 
         }
         Some(section)
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::routes::command::RouteCommand;
+
+    #[test]
+    fn what_the_first_release_saves_after_a_finished_upgrade_is_restored() {
+        let mut tables = RouteTables::new();
+        tables.apply(1, RouteCommand::SetClusterVersion(ACCESS_VERSION));
+        let head = Record::Head { format: FORMAT, digest: tables.digest() };
+        let records = std::iter::once(head).chain(tables.into_rows().map(Record::Row));
+        let mut restored = RouteTables::new();
+        restored.restore(1, &mut pack(records)).expect("it only lacks a history");
+        assert_eq!(restored.cluster_version, ACCESS_VERSION);
+    }
 }
