@@ -173,10 +173,10 @@ impl Service {
         topic: &str,
         todo: TopicTodo,
     ) -> Result<(), Refused> {
+        // A topic is created again only when its deletion is no longer pending: the name cluster must first see it gone.
         if let Some(index) = todo.delete {
             self.drop_topic(topic, Some(LogPosition { cluster, index }), Instant::now()).await?;
-        }
-        if let Some(put) = todo.put {
+        } else if let Some(put) = todo.put {
             let attributes = put.attributes().unwrap_or_default();
             let position = Some(LogPosition { cluster, index: put.index });
             let set =

@@ -371,12 +371,12 @@ async fn a_topic_whose_deletion_has_failed_or_is_pending_takes_no_message() {
     let (stage, obstacle) = failing_to_delete().await;
     stage.producer().store("U", 0, &["other topics are served"]).await;
     std::fs::remove_dir(obstacle).unwrap();
-    // `V` was deleted and created anew. So it exists while its deletion is pending.
+    // `V` was deleted and created anew. It stays away until the name cluster has seen the deletion.
     let anew = r#"{"V":"{\"broker-a\":{\"delete\":6,\"put\":{\"index\":7,\"queues\":{}}}}","T""#;
     stage.names.tables().pending_topics = Some(DELETE_T.replace(r#"{"T""#, anew));
     until_polled_twice(&stage).await;
     let (client, fields) = (stage.producer(), topic_fields("T", "4", "6"));
-    assert_code(&client.call(351, &[("topic", "V")]).await, 0);
+    assert_code(&client.call(351, &[("topic", "V")]).await, TOPIC_NOT_EXIST);
     let send = |topic| client.send(topic, 0, "early");
     let (to_t, to_v, created) = tokio::join!(send("T"), send("V"), client.call(17, &fields));
     assert_eq!([to_t.code, to_v.code, created.code], [SERVICE_NOT_AVAILABLE; 3]);

@@ -9,8 +9,8 @@ use futures_util::future::join_all;
 use signpost_api::TopicPut;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::holders::{Reach, holders, told_of_deletion};
-use super::locked::LockedTopic;
+use super::holders::{Reach, embedded_master_has, holders, master_has, told_of_deletion};
+use super::locked::{LockedTopic, RESERVE};
 use super::pending::{self, Todo, Todos};
 use super::settings::config_of;
 use super::{TopicOverride, settings, system};
@@ -165,9 +165,13 @@ impl LockedTopic<'_> {
         let asks = |name: &BrokerName| matches!(reaches[name], Reach::Asks(_));
         let (asking, mut called): (Todos, Todos) =
             former.clone().into_iter().partition(|(name, _)| asks(name));
-        // A broker that has not deleted it after this wait was registered by hand.
         join_all(asking.keys().map(|name| self.await_deletion(name))).await;
-        let missing = self.tell_brokers(&mut called, reaches).await;
+        let mut missing = self.tell_brokers(&mut called, reaches).await;
+        // A registration by hand never obeys, so its deletion is dropped. An embedded broker may be frozen or dead.
+        let tables = &self.service.published.load().tables;
+        let is_late = |name: &BrokerName| embedded_master_has(tables, name, self.topic);
+        let why = "it has not deleted the former topic yet; it gets the new one when it has";
+        missing.extend(asking.into_keys().filter(is_late).map(|name| (name, why.to_owned())));
         self.left.retain(|name, _| !former.contains_key(name) || missing.contains_key(name));
         self.remember().await?;
         Ok(missing)
@@ -213,9 +217,11 @@ impl LockedTopic<'_> {
     ) -> TopicChanged {
         missing.extend(self.tell_brokers(&mut todos, reaches).await);
         todos.into_iter().for_each(|(name, todo)| self.set_left(&name, todo));
+        // The routes have changed, so the row is written even if the caller's time is up.
+        self.deadline = self.deadline.max(Instant::now() + RESERVE);
         if let Err(error) = self.remember().await {
             tracing::warn!(topic = self.topic, %error, "cannot remember which brokers are still to be told");
-            // This also concerns brokers that are away, and those that would be told of an older change again.
+            // Name every broker whose stored row is out of date, including those that are away.
             let stored = pending::of_topic(&self.service.published.load().tables, self.topic);
             let names = stored.keys().chain(self.left.keys());
             for name in names.filter(|name| stored.get(*name) != self.left.get(*name)) {
@@ -224,7 +230,7 @@ impl LockedTopic<'_> {
                     .or_insert_with(|| "what it still has to do has changed".into());
             }
             for reason in missing.values_mut() {
-                reason.push_str("; this could not be remembered: repeat the change");
+                reason.push_str("; but this could not be remembered, so repeat the change");
             }
         }
         let missing = missing.into_iter().map(|(broker, reason)| MissingBroker { broker, reason });
@@ -247,10 +253,7 @@ impl LockedTopic<'_> {
     /// Waits until an embedded broker that cannot be called has asked what to do, and has deleted the topic.
     async fn await_deletion(&self, name: &BrokerName) {
         let until = self.patience();
-        let has_it = || {
-            let tables = &self.service.published.load().tables;
-            tables.live_master(name).is_some_and(|master| master.content.get(self.topic).is_some())
-        };
+        let has_it = || master_has(&self.service.published.load().tables, name, self.topic);
         while has_it() && Instant::now() < until {
             sleep(ASK_INTERVAL).await;
         }

@@ -48,6 +48,17 @@ pub(super) fn holders(tables: &RouteTables, topic: &Topic) -> BTreeSet<BrokerNam
     routed.chain(lists.map(|live| live.key.name.clone())).collect()
 }
 
+/// Whether the master of this name has registered the topic.
+pub(super) fn master_has(tables: &RouteTables, name: &str, topic: &str) -> bool {
+    tables.live_master(name).is_some_and(|master| master.content.get(topic).is_some())
+}
+
+/// Like [`master_has`], for an embedded broker only. Unlike a registration by hand, it has a system topic of its own name.
+pub(super) fn embedded_master_has(tables: &RouteTables, name: &str, topic: &str) -> bool {
+    let is_http = tables.live_master(name).is_some_and(|master| master.protocol == Protocol::Http);
+    is_http && master_has(tables, name, name) && master_has(tables, name, topic)
+}
+
 /// The brokers in a topic's route, of one cluster or of all: the embedded ones that still have the topic, and the others.
 pub(crate) fn routed_brokers(
     tables: &RouteTables,
@@ -56,16 +67,12 @@ pub(crate) fn routed_brokers(
 ) -> (Vec<BrokerName>, Vec<BrokerName>) {
     // Brokers never delete a system topic, so deleting its route is the only way to hide it.
     let is_system = tables.is_system_topic(topic);
-    let keeps = |master: &Registration| {
-        let lists = |topic: &str| master.content.get(topic).is_some();
-        // Unlike a registration by hand, a broker has a system topic of its own name.
-        master.protocol == Protocol::Http && lists(&master.key.name) && lists(topic) && !is_system
-    };
+    let keeps = |name: &str| !is_system && embedded_master_has(tables, name, topic);
     let queues = tables.topic(topic).into_iter().flat_map(|row| &row.queues);
     queues
         .map(|(name, _)| name.to_string())
         .filter(|name| cluster.is_none_or(|cluster| tables.is_in_cluster(cluster, name)))
-        .partition(|name| tables.live_master(name).is_some_and(|master| keeps(master)))
+        .partition(|name| keeps(name))
 }
 
 /// The brokers that a deletion is for: those that may have the topic or wait for a change of it, and the last

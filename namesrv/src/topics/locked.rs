@@ -33,9 +33,11 @@ const PATIENCE: Duration = Duration::from_secs(2);
 /// How long they have once this leader is stopping, because the cluster takes no writes meanwhile.
 const STOP_PATIENCE: Duration = Duration::from_millis(300);
 /// How much of the caller's time is reserved for the work that follows the calls to the brokers.
-const RESERVE: Duration = Duration::from_millis(500);
+pub(super) const RESERVE: Duration = Duration::from_millis(500);
 /// How long a stock broker that answers again gets to finish the requests that it has left unanswered.
 const CATCH_UP: Duration = Duration::from_millis(200);
+/// How the reason ends if a broker has answered with a refusal.
+pub(super) const ASKED_AGAIN: &str = "it is asked until it accepts";
 /// Another leader may have changed the topic since it was locked. The work has to begin again.
 const REPLACED: Unavailable = Unavailable::NotLeader { leader: None };
 
@@ -142,7 +144,7 @@ impl<'s> LockedTopic<'s> {
     /// Sends one broker the changes in `todo`, and removes those that it confirms.
     ///
     /// # Errors
-    /// Why something is left, and what happens next. Or nothing is left, but the topic lacks its message type.
+    /// Why a change is not confirmed, and what happens next. It also fails, with `todo` empty, if only the message type was refused.
     pub(super) async fn tell_broker(
         &self,
         name: &BrokerName,
@@ -289,7 +291,7 @@ impl<'s> LockedTopic<'s> {
 
 /// The error says why a broker has refused a change, and what happens next.
 fn require_success(answer: RemotingCommand) -> Result<(), String> {
-    refusal(&answer).map_or(Ok(()), |why| Err(format!("{why}; it is asked until it accepts")))
+    refusal(&answer).map_or(Ok(()), |why| Err(format!("{why}; {ASKED_AGAIN}")))
 }
 
 /// Why a broker has refused a call, if it has.

@@ -13,7 +13,7 @@ use signpost_remoting::request;
 use signpost_remoting::response::{REQUEST_CODE_NOT_SUPPORTED, SUCCESS, TOPIC_NOT_EXIST};
 use tokio::time::{Instant, timeout_at};
 
-use super::holders::Reach;
+use super::holders::{Reach, master_has};
 use super::locked::LockedTopic;
 use crate::routes::RouteTables;
 use crate::routes::command::BrokerName;
@@ -37,9 +37,7 @@ impl LockedTopic<'_> {
         tables: &RouteTables,
         names: Vec<&BrokerName>,
     ) -> MessageTypes {
-        let has_topic = |name: &str| {
-            tables.live_master(name).is_some_and(|master| master.content.get(self.topic).is_some())
-        };
+        let has_topic = |name: &str| master_has(tables, name, self.topic);
         let is_new = |name: &str| !has_topic(name) && tables.queue(self.topic, name).is_none();
         let mut copied = None;
         if names.iter().any(|name| is_new(name)) {

@@ -191,7 +191,8 @@ impl Topics {
         can_receive_deletions: bool,
         lists: impl Fn(&str) -> bool,
     ) -> BTreeSet<Topic> {
-        // An override is removed once its pending row is published. Reading the tables first could miss both.
+        // An override is removed once its pending row is published. So the overrides are locked before the tables are loaded.
+        // Otherwise this could see old tables without the row, and find the override already removed.
         let overrides = self.overrides.lock();
         let (mut deleted, tables) = (BTreeSet::new(), &self.published.load().tables);
         for (topic, todos) in pending::listed(tables, &lists) {

@@ -1,5 +1,6 @@
 //! Changes reach brokers that listen on loopback, or wait for them.
 
+mod late_brokers;
 mod message_types;
 mod races;
 

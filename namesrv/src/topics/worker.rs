@@ -12,8 +12,8 @@ use signpost_raft::machine::Index;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::time::{Instant, timeout_at};
 
-use super::holders::Reach;
-use super::locked::LockedTopic;
+use super::holders::{Reach, embedded_master_has, master_has};
+use super::locked::{ASKED_AGAIN, LockedTopic};
 use super::pending::{self, PENDING_TOPICS, Todo};
 use super::settings::queues_of;
 use super::{LISTED_FOR, TopicOverride};
@@ -38,7 +38,7 @@ const BROKERS_AT_ONCE: usize = 64;
 struct Retry {
     at: Instant,
     pause: Duration,
-    /// The topic that has failed. It comes last next time, so that a lasting refusal does not hold up the others.
+    /// The topic that failed last. The next pass begins after it.
     failed: Topic,
 }
 
@@ -99,16 +99,22 @@ impl NameService {
                 topics.retain(|(topic, todo)| self.is_wait_over(&name, topic, todo, seen));
             }
             topics.sort_by_key(|(topic, _)| before.get(&name).is_some_and(|of| *topic <= of.failed));
+            let mut failed = None;
             for (topic, _) in topics {
                 if let Err(why) = self.tell_pending_topic(&topic, &name, seen).await {
-                    tracing::debug!(broker = %name, topic, why = why.to_string(), "a broker does not have a topic's change yet");
-                    return (name, Some(topic));
+                    let why = why.to_string();
+                    tracing::debug!(broker = %name, topic, why, "a broker does not have a topic's change yet");
+                    failed = Some(topic);
+                    // A broker that refuses one topic may accept the next.
+                    if !why.ends_with(ASKED_AGAIN) {
+                        break;
+                    }
                 }
                 if now.elapsed() >= DEADLINE {
                     break; // The rest can wait: other brokers may have come back meanwhile.
                 }
             }
-            (name, None)
+            (name, failed)
         });
         let told: Vec<_> = stream::iter(told).buffer_unordered(BROKERS_AT_ONCE).collect().await;
         for (name, failed) in told {
@@ -129,12 +135,20 @@ impl NameService {
     ) -> bool {
         let view = self.published.load();
         let Some(master) = view.tables.live_master(name) else { return false };
-        // Within this time a live broker renews its lease, which shows whether replicas may call it.
-        let patience = Duration::from_millis(master.lease_ttl_ms) / 2 + Duration::from_secs(10);
+        // A live broker renews within this time, which shows whether replicas may call it.
+        let half_ttl_ms = master.lease_ttl_ms / 2;
+        let patience = Duration::from_millis(half_ttl_ms) + Duration::from_secs(10);
         let waited = seen.get(&change_key(todo, master)).map_or(Duration::ZERO, Instant::elapsed);
         if master.protocol == Protocol::Http {
+            // A silent broker may be dead. Its deletion must stay, or the former messages would return with it.
+            let may_be_dead = || {
+                let left_ms = self.lessor.left_ms(std::slice::from_ref(&master.key))[0];
+                todo.delete.is_some()
+                    && embedded_master_has(&view.tables, name, topic)
+                    && left_ms.is_none_or(|left_ms| left_ms < half_ttl_ms)
+            };
             // If it has not obeyed by now, it counts as registered by hand, and its registration decides.
-            return waited >= patience || has_obeyed(master, topic, todo);
+            return waited >= patience && !may_be_dead() || has_obeyed(master, topic, todo);
         }
         // Its registrations show whether an operator has deleted the topic there. A new leader must see one first.
         let is_deleted =
@@ -154,9 +168,31 @@ impl NameService {
         let mut locked = LockedTopic::lock(self, topic, deadline).await?;
         let Some(todo) = locked.left.remove(name) else { return Ok(()) };
         let reach = self.reach(&self.published.load().tables, name).await;
+        // The route lacks this broker if it was away, or still had the former topic.
+        let route = async |locked: &LockedTopic<'_>, put: &TopicPut| {
+            let brokers = [(name.clone(), queues_of(&put.queues))].into();
+            let command = RouteCommand::PutTopic { topic: topic.clone(), brokers };
+            locked.write(&self.own_caller(PENDING_TOPICS), command).await
+        };
         if !matches!(reach, Reach::Calls(_)) {
-            let is_over = self.is_wait_over(name, topic, &todo, seen);
-            return if is_over { Ok(locked.remember().await?) } else { Ok(()) };
+            if !self.is_wait_over(name, topic, &todo, seen) {
+                return Ok(());
+            }
+            let tables = &self.published.load().tables;
+            if let (Reach::Asks(_), Some(_), Some(put)) = (reach, todo.delete, todo.put) {
+                if !master_has(tables, name, topic) {
+                    // It has deleted the former topic, and may now create the new one.
+                    let index = route(&locked, &put).await?.index;
+                    locked.set_left(
+                        name,
+                        Todo { put: Some(TopicPut { index, ..put }), ..Todo::default() },
+                    );
+                } else if tables.queue(topic, name).is_none() {
+                    // A broker of the first release never asks, and does not register again.
+                    route(&locked, &put).await?;
+                }
+            }
+            return Ok(locked.remember().await?);
         }
         locked.require_same_term()?;
         // The deletion is removed from the pending row before the topic is created again.
@@ -170,11 +206,7 @@ impl NameService {
             locked.remember().await?;
         }
         if let Some(put) = put {
-            // The route lacks this broker if it was away, or still had the former topic.
-            let brokers = [(name.clone(), queues_of(&put.queues))].into();
-            let command = RouteCommand::PutTopic { topic: topic.clone(), brokers };
-            let caller = self.own_caller(PENDING_TOPICS);
-            let index = locked.write(&caller, command).await?.index;
+            let index = route(&locked, &put).await?.index;
             let mut left = Todo { put: Some(TopicPut { index, ..put }), ..Todo::default() };
             let told = locked.tell_broker(name, &mut left, &reach).await;
             if !left.is_done() {
@@ -188,16 +220,14 @@ impl NameService {
     }
 }
 
-/// Whether an embedded broker's registration shows that it has made the change. A put counts only in a registration
-/// that began after it, because an earlier one may have looked the same. It never counts after a deletion, because the former
-/// topic may look the same too.
+/// Whether an embedded broker's registration shows that it has made the next change. A put counts only in a registration
+/// that began after it, because an earlier one may have looked the same.
 fn has_obeyed(master: &Registration, topic: &str, todo: &Todo) -> bool {
-    match &todo.put {
+    match todo.put.as_ref().filter(|_| todo.delete.is_none()) {
         None => master.content.get(topic).is_none(),
         Some(put) => {
             let wanted = topic_hash(&queues_of(&put.queues), None);
-            let has_it = master.epoch > put.index && master.content.get(topic) == Some(wanted);
-            has_it && todo.delete.is_none()
+            master.epoch > put.index && master.content.get(topic) == Some(wanted)
         }
     }
 }
