@@ -42,8 +42,8 @@ groups:
         annotations:
           summary: Many brokers of {{ $labels.job }} fell silent at once.
           description: >-
-            Check the network. The brokers are removed only after brake-hold has passed. The alarm stays on after that.
-            `signpost cluster release mass-expiry --token-file FILE` removes them at once, and ends the alarm.
+            Check the network. The brokers are removed only after brake-hold has passed. The alarm stays on after that, until the leader changes.
+            `signpost cluster release mass-expiry --token-file FILE` lets their leases end, and ends the alarm.
 
       - alert: SignpostGroupWithoutMaster
         expr: max by (job) (signpost_alarm{kind="group-without-master"}) == 1
@@ -67,7 +67,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} knows no leader, although there is one."
-          description: Check its disk and its network. A replica that was started with --join must be added.
+          description: Check its disk and its network. A replica that was started with --join must be added, and one that was removed must be stopped.
 
       - alert: SignpostDiskHangs
         expr: changes(signpost_log_last_index[5m]) > 0 and changes(signpost_log_syncs_total[5m]) == 0
@@ -78,7 +78,7 @@ groups:
           description: Check its disk. If it leads, stop it before any other replica, or writes fail.
 
       - alert: SignpostReplicaLags
-        expr: max by (job) (signpost_applied_index) - on (job) group_right signpost_applied_index > 10000
+        expr: max by (job) (signpost_applied_index) - on (job) group_right signpost_applied_index > 10000 unless signpost_removed == 1
         for: 2m
         labels: { severity: warning }
         annotations:
@@ -131,7 +131,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: Broker {{ $labels.node_id }} has passed over messages that it cannot read.
-          description: Consumers do not get them. Check its log and its disk.
+          description: Consumers do not get them. Check its log and its disk. The alert ends when the broker restarts.
 
       - alert: SignpostBrokerDiskFull
         expr: rocketmq_storage_refusing == 1

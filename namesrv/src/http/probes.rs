@@ -13,8 +13,7 @@ use super::request::ApiRequest;
 use crate::errors::{ServiceError, Unavailable};
 use crate::log::{Status, removed};
 
-/// A replica that has not caught up since its start is not ready for this long, if no leader is known. Then it serves
-/// what it has.
+/// A replica that has not caught up since its start becomes ready after this long without a leader, and serves what it has.
 const LEADERLESS_WAIT: Duration = Duration::from_secs(10);
 
 /// `GET /livez`: the process answers.

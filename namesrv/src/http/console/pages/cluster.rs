@@ -36,7 +36,8 @@ pub(super) async fn page(request: &PageRequest, caller: &AdmittedCaller) -> Page
     let ids: Vec<u64> = status.members.iter().map(|member| member.id).collect();
     let (states, alarms) =
         tokio::join!(service.replica_states(&ids), caller.alarms(request.soon()));
-    let problems = problems(&status, &states, &alarms);
+    // The members do not answer a replica that was removed.
+    let problems = if status.removed { Vec::new() } else { problems(&status, &states, &alarms) };
     let (class, verdict) = match status.leader {
         _ if status.role == Role::Removed => ("bad", "This replica was removed"),
         _ if !has_data => ("warn", "This replica has no data yet"),
@@ -53,7 +54,7 @@ pub(super) async fn page(request: &PageRequest, caller: &AdmittedCaller) -> Page
                 "Cluster " b { (name(&status.cluster_name)) } ". "
                 @match status.leader {
                     Some(leader) => { "Replica " (leader) " leads in term " (status.term) "." },
-                    None => { "Nothing can be changed until a leader is elected." },
+                    None => { "This replica knows no leader, so nothing can be changed here." },
                 }
                 @if let Some(what) = &status.waiting_for { " Waiting: " (sentence(what)) }
             }
@@ -71,8 +72,10 @@ pub(super) async fn page(request: &PageRequest, caller: &AdmittedCaller) -> Page
                 div { b { (tables.access().mode().to_string()) } span { "access mode" } }
             }
         }
-        h2 { "Replicas" }
-        (replicas(&status, &states))
+        @if !status.removed {
+            h2 { "Replicas" }
+            (replicas(&status, &states))
+        }
         @if has_data {
             div.halves {
                 section { (largest_brokers(tables)) }

@@ -116,7 +116,7 @@ pub(super) async fn explanation(request: &PageRequest, tables: &RouteTables, top
             } @else {
                 "It has no route, so producers and consumers cannot use it."
             }
-            @if found.findings.is_empty() { " Nothing is unusual." }
+            @if found.findings.is_empty() { " Nothing unusual is known." }
         }
         ul.findings {
             @for finding in found.findings.iter().take(FINDINGS) {
