@@ -174,7 +174,7 @@ pub(crate) fn end(failure: Option<&Failure>) {
     };
     if let Some(said) = said {
         let line = match service.format {
-            LogFormat::Text => output::plain_lines(&said) + "\n",
+            LogFormat::Text => crate::text::plain_lines(&said) + "\n",
             LogFormat::Json => service.format.line(Level::ERROR, &said),
         };
         service.queue.put_urgent(line.into_bytes());

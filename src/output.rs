@@ -10,7 +10,7 @@ use clap::ValueEnum;
 use serde::Serialize;
 use signpost_client::types::Written;
 
-use crate::text::{escaped, printable};
+use crate::text::{plain_lines, printable};
 
 /// Who reads the answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -88,11 +88,6 @@ pub(crate) fn line(line: impl fmt::Display) {
 /// Prints a line to stderr. It takes one write, so that processes that share a file do not mix their lines.
 pub(crate) fn complain(line: impl fmt::Display) {
     let _ = io::stderr().write_all(plain_lines(&format!("{line}\n")).as_bytes());
-}
-
-/// The text with all control characters escaped, except the ends of lines.
-pub(crate) fn plain_lines(text: &str) -> String {
-    escaped(text, |letter| letter.is_control() && letter != '\n')
 }
 
 /// Columns, aligned to the left, two blanks between them.

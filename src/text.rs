@@ -71,7 +71,7 @@ fn decode(bytes: &[u8]) -> Result<String, String> {
 }
 
 /// The text with an escape sequence for each of the characters that are unsafe to show.
-pub(crate) fn escaped(text: &str, is_unsafe: impl Fn(char) -> bool) -> String {
+fn escaped(text: &str, is_unsafe: impl Fn(char) -> bool) -> String {
     let mut shown = String::with_capacity(text.len() + 1);
     for letter in text.chars() {
         if is_unsafe(letter) { shown.extend(letter.escape_default()) } else { shown.push(letter) }
@@ -81,9 +81,17 @@ pub(crate) fn escaped(text: &str, is_unsafe: impl Fn(char) -> bool) -> String {
 
 /// Escapes the characters of an untrusted text that a terminal would obey.
 pub(crate) fn printable(text: &str) -> String {
-    let sets_direction =
-        |letter| matches!(letter, '\u{202A}'..='\u{202E}' | '\u{2066}'..='\u{2069}');
-    escaped(text, |letter| letter.is_control() || sets_direction(letter))
+    escaped(text, is_obeyed)
+}
+
+/// Like [`printable`], but keeps the ends of lines.
+pub(crate) fn plain_lines(text: &str) -> String {
+    escaped(text, |letter| letter != '\n' && is_obeyed(letter))
+}
+
+/// Whether this is a control character, or sets the direction of the text.
+fn is_obeyed(letter: char) -> bool {
+    letter.is_control() || matches!(letter, '\u{202A}'..='\u{202E}' | '\u{2066}'..='\u{2069}')
 }
 
 const SHORT_LIST_ITEMS: usize = 10;
@@ -105,6 +113,11 @@ pub(crate) mod tests {
 
     fn utf16(text: &str, bytes_of: fn(u16) -> [u8; 2]) -> Vec<u8> {
         text.encode_utf16().flat_map(bytes_of).collect()
+    }
+
+    #[test]
+    fn lines_keep_their_ends_and_nothing_else_that_a_terminal_obeys() {
+        assert_eq!(plain_lines("a\u{202e}\u{1b}\nb\n"), "a\\u{202e}\\u{1b}\nb\n");
     }
 
     /// The text in plain UTF-8, and with a byte-order mark in each encoding.
