@@ -45,7 +45,7 @@ pub(crate) const KINDS: [&str; 9] = [
     SLOW_NETWORK,
 ];
 
-/// The kinds that concern one replica alone. They are raised only once, so a release would hide their cause for good.
+/// The kinds that concern one replica alone. They are not raised again while their cause lasts, so they cannot be released.
 const OF_ONE_REPLICA: [&str; 3] = [CERTIFICATE_ENDS, DATA_MISSING, SECRETS_KEY];
 
 /// The alarms of this replica, at most one of each kind.

@@ -11,8 +11,8 @@
 //! An order key or a selector fixes the queue of a message. An async send of such a message is retried at that queue, and
 //! a sync send has one attempt. Other retries go to another broker, if there is one.
 //! With `retry_not_store_ok`, a message without a fixed queue is also retried if it was stored, but its flush or
-//! replication was not confirmed. If each outcome so far is known and little time remains, the producer reports the result
-//! instead of retrying (`ATTEMPT_TIME_MIN`).
+//! replication was not confirmed. Near the deadline the producer does not retry, unless an earlier attempt already has an
+//! unknown outcome (`ATTEMPT_TIME_MIN`).
 //!
 //! When a stock producer retries an async send at another broker, the request header keeps the queue id and the broker
 //! name of the first attempt. This producer writes a new header, with the queue id and the broker name of the retry.
@@ -30,9 +30,9 @@ use crate::outgoing::Outgoing;
 use crate::producer::ProducerState;
 use crate::queues::Destination;
 
-/// An attempt needs this time, or a tenth of the timeout if that is less. The deadline might end a later attempt, and
-/// its outcome would be unknown. So with less time left a send stops waiting for permits, and retries only if an
-/// earlier outcome is unknown already.
+/// The minimum time left for starting an attempt, capped at a tenth of the timeout. With less, the deadline could interrupt
+/// the attempt and leave its outcome unknown. So a send then stops waiting for permits, and retries only if an earlier
+/// outcome is unknown already.
 const ATTEMPT_TIME_MIN: Duration = Duration::from_millis(250);
 /// The pause before each attempt after the third. Without it, a large number of retries would be a busy loop.
 const RETRY_PAUSE: Duration = Duration::from_millis(10);

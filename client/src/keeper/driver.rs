@@ -108,9 +108,11 @@ impl Driver {
         match &stored {
             Ok(()) => tracing::warn!(
                 %broker, incarnation,
-                "this identity was held under a higher incarnation: going on above it"
+                "the name cluster knows a higher incarnation of this broker: registering with the next one"
             ),
-            Err(error) => tracing::error!(%broker, %error, "a higher incarnation is not stored"),
+            Err(error) => {
+                tracing::error!(%broker, %error, "cannot save the new incarnation to disk")
+            }
         }
         self.lease.incarnation_stored(stored.is_ok());
     }
@@ -165,7 +167,7 @@ impl Driver {
             // A cluster that was restored from a backup accepts the old epoch, but lacks the topics that have changed
             // since. So a success from another cluster than the one that has registered this broker counts as a refusal.
             Reply::Renewed(_) | Reply::Patched(_) if freshness.cluster != self.registered_in => {
-                tracing::warn!(%broker, "the name cluster is another one: registering again");
+                tracing::warn!(%broker, "the name cluster was restored or replaced: registering again");
                 return Reply::Refused(Refusal::OtherHistory);
             }
             Reply::Renewed(_) => self.status.send_modify(|status| status.renewals += 1),

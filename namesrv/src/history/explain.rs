@@ -68,7 +68,7 @@ pub(crate) fn explain(
         let what = match (todo.delete, todo.put) {
             (Some(_), Some(_)) => "has not confirmed its deletion and its new creation yet",
             (Some(_), None) if tables.live_master(&broker).is_none() => {
-                "has no master; the next master will delete the topic"
+                "has no master; its next master will delete its former queues of the topic"
             }
             (Some(_), None) => "has not confirmed its deletion yet",
             (None, _) => "has not confirmed its last change yet",
@@ -241,7 +241,7 @@ fn of_former_brokers(tables: &RouteTables, topic: &str) -> Vec<Finding> {
         }
         let is_former = |broker: &&str| tables.queue(topic, broker).is_none();
         let Some(broker) = event.broker().filter(is_former) else { continue };
-        // An event that does not name all its topics may be the cause. Then no older event can be reported as the cause.
+        // An event with a shortened topic list may have removed this topic, so older events of its broker are not reported.
         let is_latest = (is_named || event.is_cut()) && explained.insert(broker);
         let is_deleted = deletions.iter().any(|deletion| deletion.may_concern(&event.summary));
         if is_deleted || !(is_removal || is_latest && is_named) {

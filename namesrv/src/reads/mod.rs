@@ -76,7 +76,7 @@ pub(crate) struct RouteAnswers {
     /// Each topic's route as RocketMQ's JSON, in the order of the topics. `None` means that the topic does not exist.
     pub(crate) routes: Vec<Option<Bytes>>,
     /// The index of the last change of any of them. For a topic that does not exist, the index of its deletion is used.
-    /// If this replica remembers no deletion of it, an upper bound for all forgotten deletions is used.
+    /// If this replica remembers no deletion of it, the index is at least that of every deletion that it has forgotten.
     pub(crate) modified: Index,
     /// The index of the tables that they were read from.
     pub(crate) index: Index,
@@ -273,13 +273,8 @@ impl Reads {
         {
             let _permit = self.index_waits.acquire()?;
             let reached = timeout_at(read.deadline, self.published.wait_for_index(min_index));
-            if self
-                .ended
-                .run_until_cancelled(reached)
-                .await
-                .ok_or_else(|| self.why_ended())?
-                .is_err()
-            {
+            let reached = self.ended.run_until_cancelled(reached).await;
+            if reached.ok_or_else(|| self.why_ended())?.is_err() {
                 let applied = self.published.applied();
                 return Err(Unavailable::Behind { applied, min_index }.into());
             }

@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep};
 
 use super::NameService;
 
-/// How long the endpoints wait at most. After that the replica answers by the part of the log that it has.
+/// How long the endpoints wait at most. After that, the replica answers from the part of the log that it has.
 const WAIT_MAX: Duration = Duration::from_secs(5);
 /// The pause before a failed read-index round is retried.
 const PAUSE: Duration = Duration::from_millis(10);

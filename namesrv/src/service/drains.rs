@@ -1,8 +1,8 @@
 //! Begins and ends drains, and counts their time.
 //!
-//! Every replica counts, by its monotonic clock, so that a new leader goes on where the former one was. The leader
-//! writes what is left into the log once a minute, so that a leader that has restarted prolongs a drain by a minute and
-//! the time without a quorum at most.
+//! Every replica times each drain with its own monotonic clock, so that a new leader can continue. The leader logs the
+//! remaining time once a minute. So a new leader that was down, frozen or cut off prolongs a drain by at most a minute,
+//! plus the time without a quorum.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -88,7 +88,7 @@ impl NameService {
         written.unwrap_or_else(|| Err(ServiceError::unknown("the change is not applied yet")))
     }
 
-    /// Counts the time of all drains, and while this replica leads, writes it down and ends them.
+    /// Times all drains. The leader also logs the remaining time, and ends those that are over.
     pub(super) async fn run_drains(self: Arc<Self>) {
         loop {
             let view = self.published.load();

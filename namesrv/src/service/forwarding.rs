@@ -142,7 +142,7 @@ impl NameService {
         self.counters.forwarded.fetch_add(1, Ordering::Relaxed);
         let Envelope { remaining_ms, request } = decode(bytes)
             .map_err(|why| Unavailable::Refused(format!("{UNREADABLE_CALL}: {why}")))?;
-        // Vital calls need no permit: the sender and raft's `CALLS_MAX` already limit them.
+        // Calls that a lease or a group's master depends on need no permit: the sender and raft's `CALLS_MAX` already limit them.
         let _permit = (!request.is_vital()).then(|| self.incoming_limit.acquire()).transpose()?;
         let asked = Duration::from_millis(remaining_ms);
         let deadline = Instant::now() + asked.min(self.config.timings.call_timeout_max);

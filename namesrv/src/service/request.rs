@@ -73,7 +73,7 @@ pub(crate) enum Request {
     Connected(ChangeCursor),
     /// Changes a topic in the routes and on the brokers.
     ChangeTopic { topic: Topic, change: TopicChange },
-    /// A forwarded request with its caller. Earlier releases cannot read this variant and those below it. So either
+    /// A forwarded request with its caller. The first release cannot read the variants from `Probe` on. So either
     /// they are not sent to such a replica, or the sender learns from the error that it runs an earlier release.
     By {
         caller: Caller,

@@ -56,7 +56,7 @@ impl NameService {
         Ok(UpgradeFinished { index: written.index, cluster_version: SUPPORTED_VERSION })
     }
 
-    /// Promotes a learner, unless it could not read the next write: such a voter might cost the quorum.
+    /// Promotes a learner, unless it runs an earlier release. It would stop at the next write, which could cost the quorum.
     pub(super) async fn lead_promotion(
         &self,
         id: NodeId,
