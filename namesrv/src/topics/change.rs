@@ -169,7 +169,9 @@ impl LockedTopic<'_> {
         let mut missing = self.tell_brokers(&mut called, reaches).await;
         // A registration by hand never obeys, so its deletion is dropped. An embedded broker may be frozen or dead.
         let tables = &self.service.published.load().tables;
-        let is_late = |name: &BrokerName| embedded_master_has(tables, name, self.topic);
+        let is_late = |name: &BrokerName| {
+            tables.live_master(name).is_none() || embedded_master_has(tables, name, self.topic)
+        };
         let why = "it has not deleted the former topic yet; it gets the new one when it has";
         missing.extend(asking.into_keys().filter(is_late).map(|name| (name, why.to_owned())));
         self.left.retain(|name, _| !former.contains_key(name) || missing.contains_key(name));

@@ -175,10 +175,10 @@ impl NameService {
             locked.write(&self.own_caller(PENDING_TOPICS), command).await
         };
         if !matches!(reach, Reach::Calls(_)) {
-            if !self.is_wait_over(name, topic, &todo, seen) {
+            let tables = &self.published.load().tables;
+            if tables.live_master(name).is_none() || !self.is_wait_over(name, topic, &todo, seen) {
                 return Ok(());
             }
-            let tables = &self.published.load().tables;
             if let (Reach::Asks(_), Some(_), Some(put)) = (reach, todo.delete, todo.put) {
                 if !master_has(tables, name, topic) {
                     // It has deleted the former topic, and may now create the new one.

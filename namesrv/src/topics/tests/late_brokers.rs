@@ -26,6 +26,17 @@ async fn a_deletion_outlasts_the_lease_of_a_dead_broker_that_cannot_be_called() 
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_master_that_leaves_while_the_topic_is_created_again_has_not_deleted_it() {
+    let scene = deleted_at_a_silent_broker().await;
+    let (changed, ()) = tokio::join!(scene.change("T", put("a", None)), async {
+        sleep(Duration::from_secs(1)).await;
+        scene.log.apply(unregistration(master("a")));
+    });
+    assert_eq!(changed.expect("accepted").missing.len(), 1);
+    assert!(pending::of_topic(&scene.tables(), "T")["a"].delete.is_some());
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_broker_that_deletes_the_former_topic_late_gets_the_new_one_at_once() {
     let scene = deleted_at_a_silent_broker().await;
     scene.change("T", put("a", None)).await.expect("accepted");
