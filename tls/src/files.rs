@@ -95,8 +95,8 @@ pub(crate) fn certificates(
     }
 }
 
-/// Removes what editing and joining files puts before a BEGIN line: a byte-order mark, or an END line
-/// without its newline. The PEM parser would silently skip such a section.
+/// Removes byte-order marks, and adds the newline that joined files may lack between END and BEGIN. Otherwise the PEM
+/// parser would silently skip the next section.
 pub(crate) fn tidied(pem: &[u8]) -> Vec<u8> {
     let text = String::from_utf8_lossy(pem).replace('\u{feff}', "");
     text.replace("----------BEGIN", "-----\n-----BEGIN").into_bytes()

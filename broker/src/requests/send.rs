@@ -116,7 +116,8 @@ impl Service {
             for message in &mut send.messages {
                 self.divert_retry(group, retries_max, message).await?;
                 if message.topic != send.header.topic {
-                    // As in RocketMQ, a dead letter is stored even if either topic is read-only. Its consumer would be stuck.
+                    // As in RocketMQ, a dead letter is stored even if the retry topic or its own topic is read-only.
+                    // Otherwise its consumer would be stuck.
                     topic = Topic { perm: perm::WRITE, ..self.readable(&message.topic, None)? };
                 }
             }
