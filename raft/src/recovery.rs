@@ -200,12 +200,12 @@ impl NewCluster {
             last_log_id: Some(last),
             last_membership: StoredMembership::new(Some(last), membership),
         };
+        store.identity.set_home(self.home.clone()).await?;
         let snapshot = store.snapshots.build(sections, digest).await?;
         store.snapshots.adopt(&meta, snapshot).await?;
         let mut log = store.log.clone();
         log.save_vote(&Vote::new(1, node_id)).await?;
         log.purge(last).await?;
-        store.identity.set_home(self.home.clone()).await?;
         store.close().await
     }
 }

@@ -43,6 +43,14 @@ impl<'d> StoppedDirectory<'d> {
             io::ErrorKind::NotFound if !dir.exists() => {
                 about(dir, "it does not exist, so it holds no data: check the path")
             }
+            io::ErrorKind::NotFound
+                if SledDisk::files(&dir.join(RAFT_DIR)).iter().any(|file| file.exists()) =>
+            {
+                about(
+                    dir,
+                    "its file raft/db is missing: put it back, or use another replica's directory",
+                )
+            }
             io::ErrorKind::NotFound => about(dir, "it holds no data of a replica"),
             _ => about(dir, error),
         })?;

@@ -28,7 +28,7 @@ use super::replica_config::{SecurityOptions, listeners, node_config, raft_config
 use super::{ServiceProcess, certificates, data_dir_watch, ip_versions, open_files, panicked};
 use crate::failure::{Failure, OK, about_option};
 use crate::units::{PeerEntry, host_of, is_loopback, parse_duration_range};
-use crate::{pid_file, stop};
+use crate::{data_dir, pid_file, stop};
 
 /// The log and its snapshots, in the data directory.
 pub(crate) const RAFT_DIR: &str = "raft";
@@ -156,7 +156,7 @@ pub(crate) async fn run(options: &NamesrvArgs) -> Result<u8, Failure> {
         let why = "is a part of a data directory: name the directory that holds it as `raft`";
         return Err(Failure::usage(format!("--data-dir {dir} {why}")));
     }
-    std::fs::create_dir_all(&options.data_dir).map_err(in_dir)?;
+    data_dir::create(&options.data_dir).map_err(in_dir)?;
     let token = http::admin_token(&options.data_dir).map_err(in_dir)?;
     // All ports are bound before the disk is opened, so a second start with the same options fails here with a clear error.
     let peers = bind("peer-addr", &options.peer_addr).await?;
@@ -165,7 +165,9 @@ pub(crate) async fn run(options: &NamesrvArgs) -> Result<u8, Failure> {
     background.spawn(ip_versions::warn(listeners(options)));
 
     let (assembly, machine) = Assembly::new(node_config).map_err(Failure::usage)?;
-    let disk = open_disk(options.data_dir.join(RAFT_DIR), options.disk_cache).await?;
+    let raft_dir = options.data_dir.join(RAFT_DIR);
+    data_dir::create(&raft_dir).map_err(in_dir)?;
+    let disk = open_disk(raft_dir.clone(), options.disk_cache).await?;
     let http_advertise = raft_config.http_advertise.clone();
     let peers_use_tls = security.peers.keys().is_some();
     let (network, peers) = secured(Arc::new(Tcp), Box::new(peers), security.peers);
@@ -176,7 +178,7 @@ pub(crate) async fn run(options: &NamesrvArgs) -> Result<u8, Failure> {
         damaged => Failure::cannot_go_on(damaged),
     })?;
     let service = assembly.start_on(&replica);
-    let (files, told) = (SledDisk::files(&options.data_dir.join(RAFT_DIR)), Arc::clone(&service));
+    let (files, told) = (SledDisk::files(&raft_dir), Arc::clone(&service));
     background.spawn(data_dir_watch::watch(files, move |problem| told.set_data_alarm(problem)));
     background.spawn(certificates::watch_secrets_key(Arc::clone(&service)));
     if let Some(keys) = security.keys {

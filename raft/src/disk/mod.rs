@@ -129,6 +129,12 @@ pub(crate) fn copy_of(error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), error.to_string())
 }
 
+/// What an operator must do about a replica whose data is damaged.
+pub(crate) const ADVICE_IF_DAMAGED: &str = "Move the contents of its data directory elsewhere and keep them; then remove \
+    the replica from the cluster and add a new one under a new node id, with an empty directory. Do not start it again \
+    under its old id: it may have acknowledged writes and votes that it no longer knows. If no majority of the voters is \
+    left, force a new cluster from another replica's data, or restore a backup (docs/BACKUP.md)";
+
 pub(crate) fn invalid_data(what: impl ToString) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, what.to_string())
 }

@@ -209,5 +209,5 @@ fn split_entry(run: &[u8]) -> Option<(&[u8], &[u8])> {
 }
 
 fn misplaced(key: &[u8]) -> io::Error {
-    damaged(Table::Log, key, "no such row belongs into the log")
+    damaged(Table::Log, key, "this key does not belong in the log")
 }

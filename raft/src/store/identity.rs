@@ -8,9 +8,10 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use super::damaged;
 use super::flusher::Flusher;
 use super::record::{Meta, get_meta, put_meta};
-use crate::disk::FailStopDisk;
+use crate::disk::{Disk, FailStopDisk, Table};
 use crate::machine::{Index, NodeId};
 
 /// The identity of a data directory.
@@ -37,6 +38,14 @@ pub(crate) struct Home {
     pub(crate) cluster: Uuid,
     pub(crate) cluster_name: String,
     pub(crate) node_id: NodeId,
+}
+
+/// Checks that a disk with entries names their cluster. The home is written before the first entry, so only damage can
+/// remove it. Without this check, the replica would take a new identity and serve its old entries under it.
+pub(super) fn require_home(disk: &dyn Disk) -> io::Result<()> {
+    let home = get_meta::<Identity>(disk, Meta::Identity)?.and_then(|identity| identity.home);
+    let what = "the disk has entries, but does not say to which cluster they belong";
+    home.map(drop).ok_or_else(|| damaged(Table::Meta, Meta::Identity.key(), what))
 }
 
 /// The identity on a disk. Each change is durable when its call returns.

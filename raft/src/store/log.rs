@@ -94,6 +94,11 @@ struct LogContents {
 }
 
 impl RaftLog {
+    /// The last entry, or the one up to which the log is purged.
+    pub(super) fn last(&self) -> Option<LogId> {
+        self.contents.lock().last
+    }
+
     /// Writes all entries that wait, and returns what the disk will hold after a sync.
     pub(super) fn write_out(&self) -> io::Result<Mark> {
         let _writing =

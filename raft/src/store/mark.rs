@@ -70,26 +70,33 @@ impl Mark {
     /// # Errors
     /// `InvalidData` if something is missing.
     pub(super) fn check(&self, held: &Mark) -> io::Result<()> {
-        // Votes of one term for different candidates do not compare: one of them is forgotten.
+        // Votes of one term for two candidates compare as `None`. Then the disk has lost the marked vote, too.
         if held.vote.partial_cmp(&self.vote).is_none_or(Ordering::is_lt) {
             return Err(untrusted(format_args!(
-                "the data on this disk is damaged: its last vote is {}, but this replica has voted {}",
-                display(held.vote),
-                display(self.vote)
+                "the data on this disk is damaged or incomplete: its last vote is {}, but this replica has voted {}",
+                held.vote_text(),
+                self.vote_text()
             )));
         }
         if held.last < self.last {
             return Err(untrusted(format_args!(
-                "the data on this disk is damaged: the last entry of its log is {}, but this replica \
+                "the data on this disk is damaged or incomplete: its log ends with {}, but this replica \
                  has acknowledged {}",
-                display(held.last),
-                display(self.last)
+                held.last_text(),
+                self.last_text()
             )));
         }
         Ok(())
     }
-}
 
-fn display(what: Option<impl std::fmt::Display>) -> String {
-    what.map_or_else(|| "none".to_owned(), |what| what.to_string())
+    fn vote_text(&self) -> String {
+        let Some(Vote { leader_id, committed }) = self.vote else { return "missing".to_owned() };
+        let role = if committed { "leader" } else { "candidate" };
+        format!("for {role} {} in term {}", leader_id.voted_for, leader_id.term)
+    }
+
+    fn last_text(&self) -> String {
+        let Some(last) = self.last else { return "no entry".to_owned() };
+        format!("entry {} of term {}", last.index, last.leader_id.term)
+    }
 }

@@ -34,7 +34,7 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
-use crate::disk::{Disk, FailStopDisk, Table, invalid_data};
+use crate::disk::{ADVICE_IF_DAMAGED, Disk, FailStopDisk, Table, invalid_data};
 use crate::types::LogId;
 
 use flusher::Flusher;
@@ -55,7 +55,7 @@ pub(crate) struct Store {
 }
 
 impl Store {
-    /// Opens what is on `disk`: verifies every record of log and vote, and finishes removals that
+    /// Opens what is on `disk`: verifies every record of log, vote and snapshot, and finishes removals that
     /// a crash has interrupted. `fresh_disk_id` becomes the disk's identity if it has none yet.
     /// Spawns two tasks that end when the last handle is gone.
     ///
@@ -71,6 +71,11 @@ impl Store {
         let sweeper = Sweeper::start(disk.clone());
         let snapshots = SnapshotStore::open(&disk, &flusher, &sweeper)?;
         log.check_against_snapshot(snapshots.last_log_id())?;
+        snapshots.current().map(|current| current.snapshot.read(|_| ())).transpose()?;
+        if log.last().is_some() || snapshots.current().is_some() {
+            identity::require_home(&*disk)?;
+        }
+        // This empties the write-ahead log, which a repair may need. So the store's checks come before it.
         device.finish_recovery()?;
         let mut log = LogStore::new(log, flusher.clone(), sweeper)?;
         log.truncate_replaced(snapshots.last_log_id()).await?;
@@ -106,12 +111,7 @@ fn damaged(table: Table, key: &[u8], what: impl std::fmt::Display) -> io::Error 
 
 /// An error that says what is wrong with the disk's content and what to do about it.
 fn untrusted(what: impl std::fmt::Display) -> io::Error {
-    invalid_data(format!(
-        "{what}. This replica's data can no longer be trusted. Move the contents of its data directory \
-             elsewhere and keep them; then remove the replica from the cluster and add a new one under a new \
-             node id, with an empty directory. If no majority of the voters is left, force a new \
-             cluster or restore a backup (docs/BACKUP.md)"
-    ))
+    invalid_data(format!("{what}. This replica's data cannot be trusted. {ADVICE_IF_DAMAGED}"))
 }
 
 /// The index of an entry, or 0 if there is none.

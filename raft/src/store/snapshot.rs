@@ -317,7 +317,7 @@ impl SnapshotStore {
     }
 
     /// Makes a finished snapshot the current one, durably, and marks the previous one as obsolete. A snapshot
-    /// on another disk is copied first. Does nothing if the current one is newer.
+    /// on another disk, as openraft's test suite passes it, is copied first. Does nothing if the current one is newer.
     pub(crate) async fn adopt(&self, meta: &SnapshotMeta, data: SnapshotData) -> io::Result<()> {
         let Self { disk, flusher, current, adopting, .. } = self;
         let _one_at_a_time = adopting.lock().await;

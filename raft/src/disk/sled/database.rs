@@ -5,6 +5,7 @@ use std::io;
 use std::path::Path;
 
 use super::ChangedRows;
+use super::open::DATA_FILE;
 use crate::disk::{Table, VALUE_BYTES_MAX};
 
 /// The unit in which sled writes. A page larger than a quarter of a segment would go into a separate file. sled never
@@ -43,7 +44,7 @@ impl Sled {
             .open()?;
         let tree = |name| database.open_tree(name);
         let trees = [tree("log")?, tree("meta")?, tree("chunk")?];
-        let data = fdatasync.then_some(File::open(dir.join("db"))?);
+        let data = fdatasync.then_some(File::open(dir.join(DATA_FILE))?);
         let sled = Sled { database, trees, data };
         sled.sync()?;
         Ok(sled)

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use parking_lot::{Condvar, Mutex};
 
 use super::{ChangedRows, MarkFile, Sled, SledDisk, SledDiskRows, Wal, sync_and_evict, wal};
+use crate::disk::{ADVICE_IF_DAMAGED, invalid_data};
 use crate::planted;
 
 /// See [`SledOptions::flush_bytes`]. Small log entries take less space than this between two snapshots, so most of them
@@ -22,10 +23,12 @@ pub(super) const LOCK_WAIT: Duration = Duration::from_secs(2);
 const LOOK_INTERVAL: Duration = Duration::from_millis(5);
 
 const MARK_FILE: &str = "synced";
-const DATA_FILE: &str = "db";
+pub(super) const DATA_FILE: &str = "db";
 const SETTINGS_FILE: &str = "conf";
 /// sled keeps each large value in a numbered file of this directory.
 const BLOBS_DIRECTORY: &str = "blobs";
+/// How many hexadecimal digits follow `snap.` in the name of a snapshot of sled's page table.
+const SNAP_DIGITS: usize = 16;
 
 /// How a [`SledDisk`] writes; tests leave out a synchronisation to show that it is needed.
 #[doc(hidden)]
@@ -70,7 +73,9 @@ impl SledDisk {
         for entry in fs_err::read_dir(dir)? {
             let (path, name) = entry.map(|entry| (entry.path(), entry.file_name()))?;
             match name.to_string_lossy().strip_prefix("snap.") {
-                Some(number) if is_number(number) => contents.push(path),
+                Some(number) if is_number(number) && number.len() == SNAP_DIGITS => {
+                    contents.push(path)
+                }
                 Some(rest) if rest.ends_with(".generating") => {}
                 Some(_) => {
                     let why = "would be mistaken for a file of the database: move it elsewhere";
@@ -104,7 +109,7 @@ impl SledDisk {
         let options = planted::sled_options(options);
         let refused = |source| DiskOpenError::Io { dir: dir.to_owned(), source };
         fs::create_dir_all(dir).map_err(refused)?;
-        check_access(dir).map_err(refused)?;
+        check_files(dir).map_err(|error| open_error(dir, error))?;
         if !clear_leftovers(dir, LOCK_WAIT).map_err(|error| open_error(dir, error))? {
             return Err(DiskOpenError::InUse { dir: dir.to_owned() });
         }
@@ -147,13 +152,23 @@ impl SledDiskRows {
 }
 
 /// Fails with the file's name if one of the disk's files cannot be used, because sled's errors name none.
-fn check_access(dir: &Path) -> io::Result<()> {
-    let known = SledDisk::files(dir);
-    SledDisk::contents(dir)?.iter().try_for_each(|path| {
-        // Another process may have the directory open, and remove files.
-        found(fs_err::OpenOptions::new().read(true).write(known.contains(path)).open(path))
-            .map(drop)
-    })
+fn check_files(dir: &Path) -> io::Result<()> {
+    let (known, contents) = (SledDisk::files(dir), SledDisk::contents(dir)?);
+    for path in &contents {
+        let opened = fs_err::OpenOptions::new().read(true).write(known.contains(path)).open(path);
+        // Another process may have the directory open, and remove files. It never removes a link, so a broken link is a fault.
+        if found(opened)?.is_none() && path.is_symlink() {
+            let why = "is a link to a file that does not exist: is its volume mounted?";
+            return Err(io::Error::other(format!("{} {why}", path.display())));
+        }
+    }
+    let is_snap = |path: &PathBuf| path.file_stem().is_some_and(|stem| stem == "snap");
+    if contents.iter().any(is_snap) && !dir.join(DATA_FILE).exists() {
+        return Err(invalid_data(
+            "the file db is missing. If it was only moved, put it back and start again",
+        ));
+    }
+    Ok(())
 }
 
 /// Syncs the disk's files in `dir`, `dir` itself, and the directories above it on its file system. Any of them may be new,
@@ -189,11 +204,7 @@ pub enum DiskOpenError {
     },
     /// What is in it cannot be read as a database.
     #[error(
-        "the data directory {} cannot be opened, its contents are damaged: {detail}. Move \
-         its contents elsewhere and keep them; then remove this replica from the cluster and add a new \
-         one under a new node id, with an empty directory. Do not start it again under its old id: \
-         it may have acknowledged writes and votes that it no longer knows. If no majority of the \
-         voters is left, force a new cluster or restore a backup (docs/BACKUP.md)",
+        "the data directory {} cannot be opened: {detail}. If you cannot repair it, replace this replica. {ADVICE_IF_DAMAGED}",
         dir.display()
     )]
     Damaged {
@@ -222,6 +233,12 @@ fn open_error(dir: &Path, error: impl Into<sled::Error>) -> DiskOpenError {
             DiskOpenError::Damaged { dir, detail: source.to_string() }
         }
         sled::Error::Io(source) => DiskOpenError::Io { dir, source },
+        // sled's own text names no file, and an offset that means nothing to an operator.
+        sled::Error::Corruption { .. } => {
+            let detail =
+                "one of the files db, conf and snap.* has a wrong checksum or is truncated";
+            DiskOpenError::Damaged { dir, detail: detail.to_owned() }
+        }
         error => DiskOpenError::Damaged { dir, detail: error.to_string() },
     }
 }
@@ -317,12 +334,25 @@ mod tests {
             std::os::unix::fs::symlink("nowhere", dir.path().join(name)).expect("a link");
         }
         open().expect("they are ignored");
-        fs::write(dir.path().join("snap.bak"), "old").expect("written");
-        assert!(open().expect_err("sled would read it").contains("/snap.bak would be mistaken"));
-        fs::remove_file(dir.path().join("snap.bak")).expect("it was left alone");
+        fs::write(dir.path().join("snap.bad"), "old").expect("written");
+        assert!(open().expect_err("sled would read it").contains("/snap.bad would be mistaken"));
+        fs::remove_file(dir.path().join("snap.bad")).expect("it was left alone");
+        fs::remove_file(dir.path().join("wal-0")).expect("it is there");
+        std::os::unix::fs::symlink("no/where", dir.path().join("wal-0")).expect("a link");
+        assert!(open().expect_err("it leads nowhere").contains("/wal-0"));
         fs::remove_file(dir.path().join("wal-0")).expect("it is there");
         fs::create_dir(dir.path().join("wal-0")).expect("created");
         assert!(open().expect_err("it cannot be written").contains("/wal-0"));
+    }
+
+    #[test]
+    fn a_missing_data_file_is_named_and_not_created() {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let files = ["conf", "snap.0000000000000108"];
+        files.iter().for_each(|name| fs::write(dir.path().join(name), "x").expect("written"));
+        let error = SledDisk::open(dir.path(), 1 << 20).expect_err("it is incomplete");
+        assert!(error.to_string().contains("the file db is missing"), "{error}");
+        assert_eq!(names(dir.path()), files);
     }
 
     #[test]

@@ -11,7 +11,8 @@
 //! ```
 //!
 //! Integers are little-endian. Records are numbered without a gap, through all generations. A record without changes
-//! ends its generation. It is written only after the previous generation is in sled, whose file is then no longer needed.
+//! ends its generation. It is written only after the previous generation is in sled, so it also says that the other file
+//! need not be replayed.
 //! An incomplete record in the last generation is the end of the log; in an earlier generation it means that the file is damaged. The
 //! last record is followed by zeros, or by leftovers of an older generation.
 

@@ -33,7 +33,12 @@ struct Acknowledged {
 /// A store that was written and closed cleanly. `file` holds all its data.
 async fn closed(file: &'static str, entries: u64, entry_bytes: usize) -> Acknowledged {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let disk = SledDisk::open(dir.path(), CACHE_BYTES).expect("opens");
+    let open = || until("it opens", || async { SledDisk::open(dir.path(), CACHE_BYTES) });
+    if file == SLED {
+        // This puts the identity at the start of sled's file. Only the mark can then reveal damage further on.
+        toy::open(open().await).await.expect("opens").close().await.expect("closed");
+    }
+    let disk = open().await;
     let mut store = toy::open(disk).await.expect("opens");
     let entries: Vec<_> =
         (0..entries).map(|index| entry(1 + index / 50, index, entry_bytes)).collect();
@@ -48,7 +53,7 @@ async fn closed(file: &'static str, entries: u64, entry_bytes: usize) -> Acknowl
     store.close().await.expect("closed");
     drop(store);
     // Opening copies the log into sled. Before it, the tasks of the store must end.
-    until("it opens again", || async { SledDisk::open(dir.path(), CACHE_BYTES).map(drop) }).await;
+    drop(open().await);
     let data = fs::read(dir.path().join(file)).expect("read");
     Acknowledged { dir, file, data, vote: last, entries }
 }

@@ -199,21 +199,36 @@ async fn a_record_of_a_later_version_asks_for_the_later_program() {
 #[tokio::test(start_paused = true)]
 async fn the_identity_is_minted_once_and_never_moves() {
     let (disk, store) = toy::fresh().await;
-    let minted = store.identity.get();
-    let home = Home { cluster: uuid::Uuid::from_u128(1), cluster_name: "c".into(), node_id: 3 };
+    let (minted, home) = (store.identity.get(), toy::home());
     store.identity.set_home(home.clone()).await.expect("written");
     store.identity.note_held(5).await.expect("written");
     store.identity.note_held(3).await.expect("nothing to write");
     store.identity.set_removed().await.expect("removed");
     let elsewhere = Home { node_id: 4, ..home.clone() };
     let error = store.identity.set_home(elsewhere).await.expect_err("it lives elsewhere");
-    assert_contains(&error, &["belongs to node 3"]);
+    assert_contains(&error, &["belongs to node 2"]);
 
     let disk: Arc<dyn Disk> = Arc::new(disk.crash(Loss::Lost));
     let again = Store::open(disk, uuid::Uuid::from_u128(99)).await.expect("opens");
     let found = again.identity.get();
     assert_eq!(found.disk_id, minted.disk_id, "the fresh id is not used");
     assert_eq!((found.home, found.held_at, found.removed), (Some(home), Some(5), true));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_log_that_has_lost_its_identity_gets_no_new_one() {
+    let (disk, store) = holding(entries(0..3, 10)).await;
+    store.close().await.expect("closed");
+    let homeless = SimulatedDisk::new(2);
+    Store::open(Arc::new(homeless.clone()), uuid::Uuid::from_u128(7)).await.expect("opens");
+    let (.., first_row) = homeless.rows().pop().expect("an identity");
+
+    let (lost, outdated) = (disk.image(), disk.image());
+    lost.remove(Table::Meta, b"identity").expect("removed");
+    outdated.damage(Table::Meta, b"identity", |value| *value = first_row);
+    for image in [lost, outdated] {
+        assert_contains(&refusal(image).await, &["to which cluster they belong", "new node id"]);
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -252,11 +267,11 @@ async fn a_log_that_holds_less_than_was_acknowledged_is_refused() {
 
     let image = disk.image();
     image.damage(Table::Meta, b"vote", |value| *value = row.2);
-    assert_contains(&refusal(image).await, &["this replica has voted", "new node id"]);
+    assert_contains(&refusal(image).await, &["has voted for candidate 1 in term 3", "new node id"]);
     let image = disk.image();
     let (table, key, _) = image.rows().into_iter().rfind(|row| row.0 == Table::Log).expect("rows");
     image.remove(table, &key).expect("removed");
-    assert_contains(&refusal(image).await, &["has acknowledged", "new node id"]);
+    assert_contains(&refusal(image).await, &["has acknowledged entry 3 of term 2", "new node id"]);
     let image = disk.image();
     crate::store::entries::put(&image, &[entry(1, 4, 10)]).expect("written");
     assert_contains(&refusal(image).await, &["is older than the previous one"]);

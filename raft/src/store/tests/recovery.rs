@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use openraft::storage::RaftLogStorage as _;
-use uuid::Uuid;
 
 use super::toy::{self, append, entry, membership_entry};
 use super::words::{WordMachine, Words};
@@ -11,14 +10,11 @@ use crate::disk::simulated::SimulatedDisk;
 use crate::machine::Machine as _;
 use crate::network::Tcp;
 use crate::recovery::{NewCluster, read};
-use crate::store::identity::Home;
 use crate::types::{Vote, log_id};
 
 #[tokio::test]
 async fn entries_that_were_not_known_as_committed_are_applied_and_counted() {
     let (disk, mut store) = toy::fresh().await;
-    let home = Home { cluster: Uuid::from_u128(9), cluster_name: "c".into(), node_id: 2 };
-    store.identity.set_home(home).await.expect("written");
     store.log.save_vote(&Vote::new(2, 1)).await.expect("written");
     let entries = vec![membership_entry(1, 0), entry(1, 1, 8), entry(2, 2, 8), entry(2, 3, 8)];
     append(&mut store.log, entries).await.expect("written");

@@ -168,12 +168,13 @@ async fn an_old_snapshot_stays_for_its_readers_and_goes_with_the_last() {
 async fn a_damaged_snapshot_is_refused_and_nothing_of_it_is_seen() {
     let (disk, store, mut machine) = filled(5_000).await;
     machine.get_snapshot_builder().await.build_snapshot().await.expect("built");
-    drop((store, machine));
     let rows = disk.rows();
     let (table, key, _) = rows.iter().rfind(|(t, ..)| *t == Table::Chunk).expect("chunks");
     disk.damage(*table, key, |value| value[100] ^= 4);
+    let error = toy::refusal(disk.image()).await;
+    assert!(error.contains("of snapshot 1 on this disk is damaged"), "{error}");
 
-    let store = toy::open(disk).await.expect("the log is sound");
+    // This store was opened before the damage.
     let (mut machine, published) = toy::machine(&store);
     let mut log = store.log.clone();
     let started = StorageHelper::new(&mut log, &mut machine).with_id(1).get_initial_state().await;

@@ -17,12 +17,22 @@ use crate::machine::Index;
 use crate::peer::hello::samples::member;
 use crate::status::types::peer_of;
 use crate::store::Store;
+use crate::store::identity::Home;
 use crate::store::log::LogStore;
 use crate::store::machine::MachineStore;
 use crate::types::{Entry, EntryPayload, Membership, Payload, TypeConfig, log_id};
 
+pub(super) fn home() -> Home {
+    Home { cluster: Uuid::from_u128(9), cluster_name: "c".into(), node_id: 2 }
+}
+
+/// Opens a store that belongs to [`home`].
 pub(super) async fn open(disk: impl Disk) -> io::Result<Store> {
-    Store::open(Arc::new(disk), Uuid::from_u128(7)).await
+    let store = Store::open(Arc::new(disk), Uuid::from_u128(7)).await?;
+    if store.identity.get().home.is_none() {
+        store.identity.set_home(home()).await?;
+    }
+    Ok(store)
 }
 
 /// A store on an empty disk, and that disk.
