@@ -47,19 +47,21 @@ pub(crate) fn may_block_an_election(core: &Core) -> bool {
     status.leader.is_none() && (status.members.len() > 3 || core.peer(status.node_id).is_none())
 }
 
-/// Asks a voter to take over the leadership, and waits until another replica leads. Returns that replica.
+/// Asks a voter to take over the leadership, and waits for the next leader. Returns that leader, which is this
+/// replica if it was elected again.
 pub(crate) async fn transfer(
     core: &Core,
     to: NodeId,
     deadline: Instant,
 ) -> Result<NodeId, MemberError> {
+    let term = core.status.borrow().term;
     core.raft.trigger().transfer_leader(to).await.map_err(|_| MemberError::Stopped)?;
     let mut status = core.status.subscribe();
-    let other = |status: &Status| status.leader.filter(|leader| *leader != status.node_id);
-    let waited = timeout_at(deadline, status.wait_for(|status| other(status).is_some())).await;
+    let next = |now: &Status| now.leader.filter(|id| *id != now.node_id || now.term > term);
+    let waited = timeout_at(deadline, status.wait_for(|status| next(status).is_some())).await;
     let late = |_| MemberError::Unknown(format!("replica {to} has not taken over in time"));
     let seen = waited.map_err(late)?;
-    seen.ok().and_then(|status| other(&status)).ok_or(MemberError::Stopped)
+    seen.ok().and_then(|status| next(&status)).ok_or(MemberError::Stopped)
 }
 
 /// The voter with the longest log among the others that answer now, except those to `skip`. `None`: none answers, or this
@@ -93,7 +95,9 @@ pub(crate) async fn hand_over(core: &Core, tried: &mut Vec<NodeId>) {
     tried.push(successor);
     let deadline = Instant::now() + core.config.election_timeout_max * 2;
     match transfer(core, successor, deadline).await {
-        Ok(_) => tracing::info!(successor, "handed leadership over"),
-        Err(_) => tracing::info!(successor, "nobody has taken over the leadership in time"),
+        Ok(leader) if leader != core.node_id() => {
+            tracing::info!(successor, "handed leadership over");
+        }
+        _ => tracing::info!(successor, "nobody has taken over the leadership in time"),
     }
 }

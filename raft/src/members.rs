@@ -245,7 +245,7 @@ impl RunningReplica {
         self.wait_until_caught_up(to, deadline).await?;
         match leadership::transfer(&self.core, to, deadline).await? {
             leader if leader == to => Ok(()),
-            other => Err(MemberError::Unknown(format!("replica {other} has taken over instead"))),
+            other => Err(MemberError::Unknown(format!("replica {other} was elected instead"))),
         }
     }
 

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 
@@ -92,7 +93,12 @@ async fn connection(stream: Box<dyn Stream>, from: SocketAddr, core: &Arc<Core>)
             Purpose::Probe => Ok(()),
             Purpose::Log | Purpose::Heartbeat => rpc::serve(frames, announced.process, core).await,
             Purpose::Snapshot => snapshots::serve(frames, core).await,
-            Purpose::Call => calls::serve(frames, hello.from, core).await,
+            Purpose::Call => {
+                // The peer may have restarted. Its reads wait for entries, so a leader must not wait to send them.
+                // This is skipped if openraft's queue is full, because calls do not depend on openraft.
+                core.raft.trigger().reset_backoff([hello.from]).now_or_never();
+                calls::serve(frames, hello.from, core).await
+            }
         }
     };
     // From here on a panic stops the replica, because this task may write to the disk. An earlier
