@@ -94,8 +94,8 @@ impl Prober {
 /// Where this machine itself reaches a listener at `host:port`.
 pub(crate) fn from_this_machine(listener: &str) -> String {
     match host_of(listener) {
-        "0.0.0.0" => format!("127.0.0.1:{}", port_of(listener)),
-        "[::]" => format!("[::1]:{}", port_of(listener)),
+        // `[::]` takes IPv4 too, and many containers have no IPv6 loopback address.
+        "0.0.0.0" | "[::]" => format!("127.0.0.1:{}", port_of(listener)),
         _ => listener.to_owned(),
     }
 }

@@ -152,6 +152,7 @@ impl Attempt {
         let command_path = commands.map(|(name, _)| name.to_owned()).collect();
         let file = matches.try_get_one("config").ok().flatten().cloned();
         let mut refused = overruled(&tree, &matches);
+        refused.extend(global_flags(&tree, &matches));
         // Without a broker, `drain` lists the drains. The settings for new drains do not apply to that.
         if matches.subcommand_matches("drain").is_some_and(|drain| !drain.contains_id("broker")) {
             refused.extend(["for", "reason"].map(str::to_owned));
@@ -167,10 +168,8 @@ impl Attempt {
     }
 
     fn read_file(&mut self) -> Result<(), String> {
-        let (Some(path), [run, below @ ..]) = (&self.file, &self.command_path[..]) else {
-            return Ok(());
-        };
-        for found in file::read(path, run, below)? {
+        let (Some(path), [_, ..]) = (&self.file, &self.command_path[..]) else { return Ok(()) };
+        for found in file::read(path, &self.command_path)? {
             match found {
                 Ok(setting) => self.settings.push(setting),
                 Err(why) => self.problems.push(in_file(path, &why)),
@@ -277,6 +276,17 @@ fn overruled(command: &Command, matches: &ArgMatches) -> BTreeSet<String> {
     let wins = Vec::from_iter(pairs.filter(|(winner, loser)| source(winner) > source(loser)));
     let losers = wins.iter().filter(|(winner, _)| wins.iter().all(|(_, loser)| loser != winner));
     losers.filter_map(|(_, loser)| Some(loser.get_long()?.to_owned())).collect()
+}
+
+/// The global options that are on the command line. clap parses such an option once for each subcommand, so it would also
+/// refuse a wrong value in the environment or the file that the flag replaces.
+fn global_flags(command: &Command, matches: &ArgMatches) -> Vec<String> {
+    let is_flag = |id: &str| matches.value_source(id) == Some(ValueSource::CommandLine);
+    let flags = command.get_opts().filter(|of| of.is_global_set() && is_flag(of.get_id().as_str()));
+    let below = matches
+        .subcommand()
+        .and_then(|(name, below)| Some(global_flags(command.find_subcommand(name)?, below)));
+    flags.filter_map(Arg::get_long).map(str::to_owned).chain(below.into_iter().flatten()).collect()
 }
 
 /// The same commands, but they ignore errors, and accept any value for every option except `judged`.

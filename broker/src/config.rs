@@ -77,7 +77,7 @@ pub struct BrokerConfig {
     #[arg(long, switch = false)]
     pub takeover: bool,
     /// Form a group with the other brokers of this name: one is the master, the others copy its log
-    /// and take over when it dies [default: no copies]
+    /// and take over when it dies. The value says when a send is acknowledged [default: no copies]
     #[arg(long, value_name = "WHEN", value_enum)]
     pub replicate: Option<ReplicateMode>,
     /// With --replicate: refuse sends while fewer than this many members are in sync, the master included
@@ -278,15 +278,15 @@ impl BrokerConfig {
         }
         let longest_delay = delays.into_iter().max().unwrap_or_default();
         if self.retention.as_millis() <= u128::from(longest_delay.unsigned_abs()) {
-            let problem = format!(
-                "must be longer than the longest delay level ({longest_delay} ms): the log is kept \
-                 until its delayed messages are delivered"
-            );
+            let problem =
+                format!("must be longer than the longest delay level ({longest_delay} ms)");
             return error("retention", problem);
         }
-        if self.flush_interval.as_millis() == 0 || self.checkpoint_interval.as_millis() == 0 {
-            let problem = "and `checkpoint-interval` must be at least 1 ms";
-            return error("flush-interval", problem.into());
+        if self.flush_interval.as_millis() == 0 {
+            return error("flush-interval", "must be at least 1 ms".into());
+        }
+        if self.checkpoint_interval.as_millis() == 0 {
+            return error("checkpoint-interval", "must be at least 1 ms".into());
         }
         if !(0.0..=1.0).contains(&self.disk_clean_above)
             || !(self.disk_clean_above..=1.0).contains(&self.disk_refuse_above)
@@ -342,7 +342,7 @@ pub(crate) mod tests {
             (&format!("--delay-levels=1s{}", ",1s".repeat(DELAY_LEVELS_MAX)), "delay-levels"),
             ("--retention=2h", "retention"),
             ("--flush-interval=0s", "flush-interval"),
-            ("--checkpoint-interval=0s", "flush-interval"),
+            ("--checkpoint-interval=0s", "checkpoint-interval"),
             ("--disk-clean-above=0.95", "disk-clean-above"),
             ("--disk-refuse-above=1.5", "disk-clean-above"),
         ] {

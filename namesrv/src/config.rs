@@ -47,7 +47,7 @@ pub struct RemotingConfig {
     pub reads: RemotingReads,
     /// The longest that a read on --remoting-addr waits for a quorum before it falls back or fails (see
     /// --remoting-reads). It does so at once if there is no leader, and after about the MAX of --election-timeout
-    /// if no quorum answers: raise both
+    /// if no quorum answers. Between distant replicas, raise this and --election-timeout
     #[arg(long = "remoting-read-patience", value_name = "DURATION", default_value = "300ms",
           value_parser = parse_duration)]
     pub read_patience: Duration,
@@ -190,6 +190,7 @@ pub struct BrakeConfig {
 }
 
 fn parse_host_name(text: &str) -> Result<String, &'static str> {
+    let text = text.trim();
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b".-_".contains(&byte);
     let is_name = !text.is_empty() && text.bytes().all(is_plain);
     let expected = "expected a host name without scheme and port, such as signpost.example.com";

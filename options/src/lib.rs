@@ -24,11 +24,12 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
         _ => return Err(EXPECTED.to_owned()),
     };
     let number: f64 = number.parse().map_err(|_| EXPECTED.to_owned())?;
-    let duration = Duration::try_from_secs_f64(number * seconds_per_unit)
-        .map_err(|_| "this is longer than a duration can be".to_owned())?;
+    let too_long = || "this is longer than a duration can be".to_owned();
+    let duration =
+        Duration::try_from_secs_f64(number * seconds_per_unit).map_err(|_| too_long())?;
     // Whole microseconds: 0.3s is 300ms, not 299.999999ms.
     let micros = u64::try_from((duration + Duration::from_nanos(500)).as_micros());
-    Ok(Duration::from_micros(micros.map_err(|_| EXPECTED.to_owned())?))
+    Ok(Duration::from_micros(micros.map_err(|_| too_long())?))
 }
 
 /// `512`, `64KiB`, `16MiB`, `1GiB`: a number of bytes.

@@ -98,8 +98,10 @@ impl Config {
             return Err("log-bytes-max: expected at least 1 MiB".into());
         }
         let (min, max) = (self.election_timeout_min, self.election_timeout_max);
-        if min.is_zero() || max <= min {
-            return Err("election-timeout: expected MIN..MAX with 0 < MIN < MAX".into());
+        if min.as_millis() == 0 || max.as_millis() <= min.as_millis() {
+            let expected =
+                "expected MIN..MAX with 0 < MIN < MAX, after rounding down to milliseconds";
+            return Err(format!("election-timeout: {expected}"));
         }
         if self.heartbeat_interval.is_zero() {
             return Err("heartbeat-interval: expected a time above 0".into());

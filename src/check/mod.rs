@@ -149,7 +149,8 @@ async fn judge(service: &'static str, mut args: Vec<OsString>) -> Verdict {
                 let option = problem.split([' ', ':']).next().unwrap_or_default().trim_matches('`');
                 // A port lacks its certificate only because this check has left the wrong files out.
                 let lacks_files = refused.iter().any(|name: &String| name.starts_with("tls-"));
-                if !(lacks_files && option.ends_with("-tls")) {
+                // A problem with an option that was left out is about its default, which the file does not have.
+                if !(refused.contains(option) || lacks_files && option.ends_with("-tls")) {
                     found.problems.push(problem.clone());
                 }
                 let is_in_file =

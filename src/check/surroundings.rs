@@ -72,6 +72,12 @@ async fn of_replica(options: &mut namesrv::NamesrvArgs, found: &mut Verdict) {
             options.node_id = id;
             listeners.extend(replica_config::listeners(options));
         }
+        if options.join {
+            // A replica that joins usually has no entry in `peers`.
+            let highest = options.peers.iter().map(|peer| peer.id).max();
+            options.node_id = highest.map_or(own, |id| id.saturating_add(1));
+            found.warnings.extend(replica_config::check(options).err());
+        }
         options.node_id = own;
     }
     let missed = ip_versions::warnings(listeners).await.into_iter();

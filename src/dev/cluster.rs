@@ -15,6 +15,7 @@ use tokio::time::Instant;
 use super::plan::{BrokerPlan, PAIRS, Plan, REPLICAS};
 use super::security::patiently;
 use crate::failure::Failure;
+use crate::serve::namesrv::RAFT_DIR;
 use crate::{output, pid_file};
 
 /// How long a process may take to stop. A broker may wait 5 s for the name cluster, and then 5 s for its clients.
@@ -62,7 +63,7 @@ impl DevCluster {
         for id in REPLICAS {
             local.plan_replica(id, plan.replica(id));
         }
-        let is_new = REPLICAS.iter().all(|id| !local.data_dir(*id).exists());
+        let is_new = REPLICAS.iter().all(|id| !local.data_dir(*id).join(RAFT_DIR).exists());
         let token = share_token(&local).map_err(in_dir)?;
         let client = match &plan.security {
             None => local.client(ClientOptions::default())?,

@@ -10,6 +10,7 @@ use std::path::Path;
 
 use clap::builder::Resettable;
 use clap::{Arg, ArgAction, Command, CommandFactory as _, Id};
+use itertools::Itertools as _;
 use toml::{Table, Value};
 
 use super::environment::is_flag_only;
@@ -82,16 +83,16 @@ pub(crate) fn services_in(path: &Path) -> Result<Vec<&'static str>, String> {
     most.map(|service| vec![service]).ok_or_else(|| in_file(path, why))
 }
 
-/// Reads a file for the command `run`, whose subcommands are `below`.
-pub(super) fn read(path: &Path, run: &str, below: &[String]) -> Result<Vec<Found>, String> {
-    if run == HEALTH {
-        return read(path, "namesrv", &[]).map(with_address_for_health);
-    }
+/// Reads a file for the command that has this name and these subcommands.
+pub(super) fn read(path: &Path, command_path: &[String]) -> Result<Vec<Found>, String> {
     let (tree, table) = (&Cli::command(), load(path)?);
-    let mut reader = KeyReader { tree, run, found: Vec::new() };
-    // These two commands run in a replica's environment, so a flat file holds that replica's options.
-    let restores = run == "backup" && (below == ["restore"] || below == ["force-new-cluster"]);
-    let run = tree.find_subcommand(if restores { "namesrv" } else { run });
+    let mut reader = KeyReader { tree, command_path, found: Vec::new() };
+    let run = match Vec::from_iter(command_path.iter().map(String::as_str))[..] {
+        // These commands run in a replica's environment, so a flat file holds that replica's options.
+        [HEALTH] | ["backup", "restore" | "force-new-cluster"] => tree.find_subcommand("namesrv"),
+        [run, ..] => tree.find_subcommand(run),
+        [] => None,
+    };
     let is_of_command =
         |(key, value): &(&String, &Value)| value.is_table() && tree.find_subcommand(key).is_some();
     let (of_commands, flat): (Vec<_>, Vec<_>) = table.iter().partition(is_of_command);
@@ -105,10 +106,10 @@ pub(super) fn read(path: &Path, run: &str, below: &[String]) -> Result<Vec<Found
         } else if let Some((run, arg)) = run.and_then(|run| Some((run, option(run, key)?))) {
             reader.found.push(reader.setting(&[run], arg, key, value));
         } else {
-            reader.unknown(key, key, tree, run);
+            reader.unknown((key, value), key, tree, run);
         }
     }
-    Ok(reader.found)
+    Ok(if command_path == [HEALTH] { with_address_for_health(reader.found) } else { reader.found })
 }
 
 /// Gives `health` the replica's address. It comes first, so that a table `[health]` wins over it.
@@ -124,7 +125,8 @@ fn with_address_for_health(mut found: Vec<Found>) -> Vec<Found> {
 
 struct KeyReader<'a> {
     tree: &'a Command,
-    run: &'a str,
+    /// The command that runs, and its subcommands.
+    command_path: &'a [String],
     found: Vec<Found>,
 }
 
@@ -132,7 +134,9 @@ impl<'a> KeyReader<'a> {
     /// The table of one command.
     fn section(&mut self, commands: &[&'a Command], section: &Table, path: &str) {
         let Some(command) = commands.last() else { return };
-        for (key, value) in section {
+        let names = Vec::from_iter(commands.iter().map(|command| command.get_name().to_owned()));
+        // What a subcommand's table says wins.
+        for (key, value) in section.iter().sorted_by_key(|(_, value)| value.is_table()) {
             let path = format!("{path}.{key}");
             if let Some(arg) = option(command, key) {
                 self.found.push(self.setting(commands, arg, &path, value));
@@ -142,11 +146,11 @@ impl<'a> KeyReader<'a> {
                 self.section(&[commands, &[next]].concat(), section, &path);
             } else if let Some(arg) = option(self.tree, key) {
                 let found = self.setting(&[], arg, &path, value);
-                if found.is_err() || commands[0].get_name() == self.run {
+                if found.is_err() || self.command_path.starts_with(&names) {
                     self.found.push(found);
                 }
             } else {
-                self.unknown(key, &path, command, None);
+                self.unknown((key, value), &path, command, None);
             }
         }
     }
@@ -176,18 +180,43 @@ impl<'a> KeyReader<'a> {
         })
     }
 
+    /// The table of the command that runs, or of one above it, which has this option.
+    fn running_table_with(&self, key: &str) -> Option<String> {
+        let mut command = self.tree;
+        for (depth, name) in self.command_path.iter().enumerate() {
+            command = command.find_subcommand(name)?;
+            if option(command, key).is_some() {
+                return Some(self.command_path[..=depth].join("."));
+            }
+        }
+        None
+    }
+
     /// Refuses a key in the table of `command`. Above all tables, the options of `run` may stand too.
-    fn unknown(&mut self, key: &str, path: &str, command: &Command, run: Option<&Command>) {
+    fn unknown(
+        &mut self,
+        (key, value): (&str, &Value),
+        path: &str,
+        command: &Command,
+        run: Option<&Command>,
+    ) {
+        let is_array_of_tables = value.get(0).is_some_and(Value::is_table);
         let here = || std::iter::once(command).chain(run);
         let is_flag = here().flat_map(Command::get_opts).any(|arg| arg.get_long() == Some(key));
         let owners = self.tree.get_subcommands().filter(|owner| option(owner, key).is_some());
-        let tables: Vec<_> = owners.map(|owner| format!("[{}]", owner.get_name())).collect();
+        let tables: Vec<_> = match self.running_table_with(key) {
+            Some(table) => vec![format!("[{table}]")],
+            None => owners.map(|owner| format!("[{}]", owner.get_name())).collect(),
+        };
         let names = command.get_subcommands().map(Command::get_name);
         let known = here().flat_map(option_names).chain(names);
         let distance = |name: &&str| strsim::damerau_levenshtein(name, key);
         let advice = match known.min_by_key(distance).filter(|name| distance(name) <= key.len() / 2)
         {
             _ if is_flag => format!("give --{key} on the command line: a file cannot set it"),
+            Some(name) if name == key && is_array_of_tables => {
+                format!("write [{path}], not [[{path}]]")
+            }
             _ if !tables.is_empty() => format!("it belongs in the table {}", tables.join(" or ")),
             Some(name) => format!("the nearest known one is {name:?}"),
             None => "the keys are the long options that --help lists".to_owned(),

@@ -120,6 +120,29 @@ fn flags_win_over_the_file_and_the_file_over_the_defaults() {
 }
 
 #[test]
+fn a_global_option_comes_from_the_flag_or_from_the_nearest_table_of_the_running_command() {
+    for (text, line, output) in [
+        ("[topic.create]\noutput = 'json'", "topic list", "table"),
+        ("[topic]\noutput = 'table'\n[topic.list]\noutput = 'json'", "topic list", "json"),
+        ("[health]\noutput = 'json'", "health", "json"),
+        ("output = 'JSON'", "topic list -o json", "json"),
+        ("[topic]\ntimeout = 5", "topic list --timeout 1s", "table"),
+    ] {
+        let values = read(&words_with(line, &file(text))).expect(text).values;
+        let found = values.iter().find(|one| one.option == "output").expect("it has a default");
+        assert_eq!(found.value, output, "{text}");
+    }
+}
+
+#[test]
+fn a_misplaced_key_is_told_the_table_that_the_running_command_reads() {
+    for text in ["token-file = 't'", "namesrv = 'a:1'"] {
+        refused(text, "backup save f", &["it belongs in the table [backup.save]"]);
+    }
+    refused("[[broker]]\nname = 'a'", "broker", &["write [broker], not [[broker]]"]);
+}
+
+#[test]
 fn each_command_has_a_table_and_peers_may_be_one() {
     let text = "log = \"debug\"\n[namesrv]\nnode-id = 1\ncluster-id = \"c\"\ndata-dir = \"/d\"\n\
                 brake-share = 0.25\n[namesrv.peers]\n1 = \"a:1\"\n2 = \"b:1\"\n\

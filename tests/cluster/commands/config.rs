@@ -90,6 +90,25 @@ async fn everything_that_is_wrong_is_told_at_once_and_nothing_is_made() {
 }
 
 #[tokio::test]
+async fn a_mistake_is_told_once_and_also_if_only_a_new_replica_would_meet_it() {
+    let dir = TempDir::new().expect("a directory");
+    let replica = "[namesrv]\ncluster-id = 'c'\npeers = '1=127.0.0.1:7876'\n";
+    let broker = "[broker]\nnamesrv = '127.0.0.1:8876'\n";
+    for (text, said) in [
+        (
+            format!("{replica}heartbeat-interval = '200ms'\nelection-timeout = '300ms..1s'"),
+            "wrong:",
+        ),
+        (format!("{replica}election-timeout = '150ms..150.5ms'"), "wrong:"),
+        (format!("{broker}disk-clean-above = 0.95\ndisk-refuse-above = 0.8"), "wrong:"),
+        (format!("{replica}join = true"), "doubtful: http-advertise"),
+    ] {
+        let checked = run(["config", "check", &written(&dir, &text)], &[]).await;
+        assert_eq!(checked.stdout.matches(said).count(), 1, "{checked:?}");
+    }
+}
+
+#[tokio::test]
 async fn what_is_left_open_hides_no_mistake_and_makes_none() {
     let dir = TempDir::new().expect("a directory");
     let broker = "[broker]\nnamesrv = \"127.0.0.1:8876\"\n";
