@@ -68,9 +68,13 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 /// a large registration, until the thread works again or ends.
 const IDLE_THREAD_LIFE: Duration = Duration::from_millis(500);
 
-/// How long the allocator keeps unused memory before it gives it back to the system. For most memory it waits four
-/// times as long. Its own default is a second.
+/// How long the allocator keeps unused memory at least. For most memory it waits four times as long. Its own default is a
+/// second.
 const PURGE_DELAY_MS: std::ffi::c_long = 25;
+
+/// How often a service tells the allocator to give that memory back to the system. The allocator has no timer, and a
+/// process with little work would keep its peak for ever.
+const PURGE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How long the exit waits for threads that still block, for example in the lookup of a host. Signals are ignored by then.
 const LAST_WORK_MAX: Duration = Duration::from_secs(5);
@@ -96,6 +100,9 @@ fn main() -> ExitCode {
 
 fn run(cli: Cli, warnings: &[String]) -> Result<u8, Failure> {
     logging::start(&cli).map_err(Failure::usage)?;
+    if cli.command.is_service() {
+        std::thread::Builder::new().name("purge-memory".to_owned()).spawn(purge_memory)?;
+    }
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     if let Command::Namesrv(options) = &cli.command
         && let Some(threads) = options.worker_threads
@@ -103,7 +110,9 @@ fn run(cli: Cli, warnings: &[String]) -> Result<u8, Failure> {
         builder.worker_threads(threads.into());
     }
     let runtime = builder.thread_keep_alive(IDLE_THREAD_LIFE).enable_all().build()?;
-    for warning in settings::doubtful_variables(std::env::vars_os()).iter().chain(warnings) {
+    // `config check` names the variables in its report.
+    let variables = std::env::vars_os().filter(|_| !matches!(cli.command, Command::Config(_)));
+    for warning in settings::doubtful_variables(variables).iter().chain(warnings) {
         tracing::warn!("{warning}");
     }
     // `produce` may still be reading a pipe, which cannot be cancelled.
@@ -111,6 +120,14 @@ fn run(cli: Cli, warnings: &[String]) -> Result<u8, Failure> {
     let ended = runtime.block_on(dispatch(cli));
     runtime.shutdown_timeout(if reads_input { Duration::ZERO } else { LAST_WORK_MAX });
     ended
+}
+
+/// Runs on a thread of its own, because giving back much memory would delay a worker's heartbeats.
+fn purge_memory() {
+    loop {
+        std::thread::sleep(PURGE_INTERVAL);
+        mimalloc::collect(false);
+    }
 }
 
 /// Does what was asked for, and returns the exit code.

@@ -36,6 +36,7 @@ mod groups;
 mod lagging;
 mod late_writes;
 mod leases;
+mod memory;
 mod migrate;
 mod new_leader;
 mod paused;
