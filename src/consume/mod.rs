@@ -18,6 +18,7 @@ use signpost_client::types::Route;
 use signpost_client::{Client as Names, ReadMode, WatchOptions};
 use signpost_options::parse_duration;
 use signpost_remoting::Client;
+use signpost_remoting::body::heartbeat::Subscription;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -109,6 +110,9 @@ pub(crate) async fn run(options: &ConsumeArgs, format: Format) -> Result<u8, Fai
             )));
         }
         output::complain(format!("signpost: {advice}"));
+    }
+    if options.tag.as_ref().is_some_and(|tags| Subscription::of_tags("", tags).is_err()) {
+        return Err(Failure::usage("--tag: expected * alone, or 1 to 4096 tags, as a || b"));
     }
     let stop = stop::on_signals()?;
     let (client, topic) = (options.target.client()?, options.topic.name());

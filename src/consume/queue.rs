@@ -22,6 +22,7 @@ use signpost_remoting::{Client, ExtFields, RemotingCommand, request};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
 
 use super::StartAt;
 use super::shown::ShownMessage;
@@ -33,7 +34,7 @@ const MAX_MESSAGES: i32 = 32;
 /// How long a broker may hold a pull while there is nothing.
 const HOLD: Duration = Duration::from_secs(15);
 /// The timeout of a request. It exceeds `HOLD`, because stock brokers check held pulls only every 5 s.
-const TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
 /// The pause before a broker is asked again, after it had no messages or did not answer.
 const PAUSE: Duration = Duration::from_millis(100);
 
@@ -66,6 +67,8 @@ pub(super) fn readable(topic: &str, route: &Route) -> Vec<Queue> {
 #[derive(Default)]
 struct Master {
     address: Option<String>,
+    /// Cancelled when the address changes. A frozen master would keep a request until it times out.
+    replaced: CancellationToken,
     /// Whether it was reported as not answering. That is said once for all its queues.
     is_silent: bool,
     /// Its highest queue id in the route. The queues above it wait until they are listed again.
@@ -98,7 +101,11 @@ impl QueueReader {
         while offset < end && !self.messages.is_closed() {
             let (found, next) = self.pull(queue, offset, Duration::ZERO).await?;
             if found.is_empty() && next <= offset {
-                break;
+                return Err(Failure::failed(format!(
+                    "queue {} of broker {} ended at offset {end}, but now has nothing from offset {offset} on: the topic \
+                     was created again, or the broker is not the master now, or it has lost messages. Run the command again",
+                    queue.id, queue.broker
+                )));
             }
             for message in found.iter().filter(|message| message.queue_offset < end) {
                 self.show(queue, message).await;
@@ -123,11 +130,13 @@ impl QueueReader {
             for queue in queues.drain(..) {
                 let master = Arc::clone(masters.entry(queue.broker.clone()).or_default());
                 master.lock().last_id = queue.id;
-                if queue.address.is_some() {
-                    master.lock().address.clone_from(&queue.address);
+                if queue.address.is_some() && queue.address != master.lock().address {
+                    let mut master = master.lock();
+                    master.address.clone_from(&queue.address);
+                    std::mem::take(&mut master.replaced).cancel();
                 }
                 if known.insert((queue.broker.clone(), queue.id)) {
-                    reading.spawn(self.clone().follow_queue(queue, master, begin));
+                    reading.spawn(self.clone().follow_queue(queue, master, [begin, later]));
                 }
             }
             begin = later;
@@ -139,9 +148,14 @@ impl QueueReader {
         }
     }
 
-    async fn follow_queue(self, mut queue: Queue, master: Arc<Mutex<Master>>, begin: StartFrom) {
+    /// Follows a queue from `begin`, or from `later` if its broker does not answer the first request.
+    async fn follow_queue(
+        self,
+        mut queue: Queue,
+        master: Arc<Mutex<Master>>,
+        [mut begin, later]: [StartFrom; 2],
+    ) {
         let (mut first, mut offset, mut has_failed) = (None, None, false);
-        let oldest_ms = if let StartFrom::Time(time) = begin { unix_ms(time) } else { i64::MIN };
         let swap_silent = |is_silent| std::mem::replace(&mut master.lock().is_silent, is_silent);
         while !self.messages.is_closed() {
             if queue.id > master.lock().last_id {
@@ -150,11 +164,20 @@ impl QueueReader {
                 sleep(PAUSE).await;
                 continue;
             }
+            // The token is taken first, so that it is cancelled if the address changes afterwards.
+            let replaced = master.lock().replaced.clone();
             queue.address.clone_from(&master.lock().address);
-            let pulled = match offset {
-                Some(offset) => self.pull(&queue, offset, HOLD).await,
-                None => self.offset(&queue, begin).await.map(|next| (Vec::new(), next)),
+            let pulling = async {
+                match offset {
+                    Some(offset) => self.pull(&queue, offset, HOLD).await,
+                    None => self.offset(&queue, begin).await.map(|next| (Vec::new(), next)),
+                }
             };
+            let pulled = replaced.run_until_cancelled(pulling).await;
+            if offset.is_none() && !matches!(pulled, Some(Ok(_))) {
+                begin = later;
+            }
+            let Some(pulled) = pulled else { continue };
             match &pulled {
                 Ok(_) if has_failed && swap_silent(false) => {
                     complain(format!("signpost: broker {} answers again", queue.broker));
@@ -171,6 +194,8 @@ impl QueueReader {
             };
             // A search by time may return the last message before that time, so only the first one is checked for its age.
             let first = *first.get_or_insert(next);
+            let oldest_ms =
+                if let StartFrom::Time(time) = begin { unix_ms(time) } else { i64::MIN };
             for message in &found {
                 if message.queue_offset != first || message.store_timestamp_ms >= oldest_ms {
                     self.show(&queue, message).await;

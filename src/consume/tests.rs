@@ -19,7 +19,7 @@ use tokio::time::timeout;
 use tokio_util::sync::DropGuard;
 
 use super::StartAt;
-use super::queue::{Queue, QueueReader};
+use super::queue::{Queue, QueueReader, TIMEOUT};
 use super::shown::ShownMessage;
 
 /// The offset of the oldest message.
@@ -153,6 +153,36 @@ async fn a_queue_that_is_found_later_is_followed_although_its_broker_s_clock_is_
         Vec::new(),
     ));
     let shown = timeout(PATIENCE, arriving.recv()).await.expect("in time");
+    assert_eq!(shown.expect("it goes on").queue_offset, FIRST + 1);
+}
+
+#[tokio::test]
+async fn a_queue_that_becomes_shorter_is_not_reported_as_read() {
+    let (broker, queue, _stop) = stage(&["A"; 200]).await;
+    let (reader, mut arriving) = reader(StartAt::Earliest, None);
+    let reading = tokio::spawn(reader.read(vec![queue]));
+    // The reader cannot be at the end, because the channel has no room for all messages.
+    arriving.recv().await.expect("the first message");
+    broker.0.lock().clear();
+    while arriving.recv().await.is_some() {}
+    let failure = reading.await.expect("no panic").expect_err("messages are missing").to_string();
+    assert!(failure.contains("ended at offset 205, but now has nothing"), "{failure}");
+}
+
+/// The message that arrives meanwhile is the second one, because the broker's search by time finds the one before.
+#[tokio::test]
+async fn a_master_that_does_not_answer_is_left_and_what_arrives_meanwhile_is_shown() {
+    let (_broker, queue, _stop) = stage(&["old", "new"]).await;
+    let (frozen, address) = signpost_testkit::listen().await;
+    let names = signpost_testkit::name_cluster::FakeCluster::new(1);
+    names.put_route("t", &[("b", &address)]);
+    let (reader, mut arriving) = reader(StartAt::Latest, None);
+    let at_frozen = vec![Queue { address: Some(address), ..queue.clone() }];
+    let watch = watch(&names.client(Options::default()));
+    tokio::spawn(reader.follow(watch, "t".to_owned(), at_frozen));
+    let _unanswered = frozen.accept().await.expect("it is asked");
+    names.put_route("t", &[("b", &queue.address.expect("a master"))]);
+    let shown = timeout(TIMEOUT / 2, arriving.recv()).await.expect("before the request's timeout");
     assert_eq!(shown.expect("it goes on").queue_offset, FIRST + 1);
 }
 

@@ -51,6 +51,7 @@ async fn a_group_goes_on_where_it_has_stopped_and_its_lag_is_listed() {
     for (line, code, said) in [
         ("consume orders --group a.b", 64, "is no consumer group"),
         ("consume orders --group g --tag ||", 64, "expected * alone"),
+        ("consume orders --follow --tag ||", 64, "expected * alone"),
         ("consume orders --tag new,paid", 0, "--tag 'A || B'"),
         ("consume orders --ordered", 64, "need --group"),
         ("consume order --group g", 1, "did you mean orders?"),
