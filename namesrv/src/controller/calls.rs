@@ -70,7 +70,7 @@ impl GroupState {
 
     /// Why it has no master that serves, and what helps.
     pub(crate) fn why_no_master(&self) -> Option<String> {
-        why_no_master(&self.group, &self.evidence)
+        why_no_master(&self.name, &self.group, &self.evidence)
     }
 }
 

@@ -121,5 +121,10 @@ fn best_of(all: &[Heard]) -> Option<Heard> {
         open_for: open().filter_map(|heard| heard.open_for).max(),
         is_stopping: latest.is_stopping || open().any(|heard| heard.is_stopping),
         before_start: all.iter().filter_map(before_start).max(),
+        // One connection must have shown both logs, or they may be those of two processes.
+        before_cut: open()
+            .filter(|of| of.beat.progress == progress)
+            .filter_map(|of| of.before_cut)
+            .max(),
     })
 }

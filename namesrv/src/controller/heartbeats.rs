@@ -91,6 +91,8 @@ pub(crate) struct Heard {
     pub(crate) is_stopping: bool,
     /// Where the member's log ended before this process started. It is forgotten when the length of the log changes.
     pub(crate) before_start: Option<Progress>,
+    /// The latest log that its last connection has reported. It differs from the present one if this process has cut its log.
+    pub(crate) before_cut: Option<Progress>,
 }
 
 impl Heard {
@@ -127,6 +129,7 @@ struct Entry {
     /// The log index at which that connection last passed the access check for this broker.
     allowed_at: Option<Index>,
     before_start: Option<Progress>,
+    before_cut: Option<Progress>,
 }
 
 impl Entry {
@@ -191,6 +194,8 @@ impl Heartbeats {
         match self.entries.get_mut(&broker) {
             Some(entry) if entry.connection.is_some_and(|(id, _)| id == connection) => {
                 self.revision += u64::from(!entry.expects(beat.timeout, beat.progress, now));
+                // A heartbeat without a log comes from a new process, perhaps through a proxy's old connection.
+                entry.before_cut = beat.progress.and(entry.before_cut.max(beat.progress));
                 (entry.beat, entry.at, entry.checked_at) = (beat, now, now);
                 entry.before_start = before_start;
                 return;
@@ -208,6 +213,7 @@ impl Heartbeats {
         self.by_connection.entry(connection).or_default().insert(broker);
         let connection = Some((connection, now));
         let entry = Entry {
+            before_cut: beat.progress,
             beat,
             at: now,
             checked_at: now,
@@ -243,6 +249,7 @@ impl Heartbeats {
         }
         self.revision += u64::from(!entry.expects(again.timeout, Some(again.progress), now));
         entry.before_start = entry.next_before_start(connection, Some(again.progress));
+        entry.before_cut = entry.before_cut.max(Some(again.progress));
         (entry.beat.timeout, entry.beat.progress, entry.beat.priority) =
             (again.timeout, Some(again.progress), again.priority);
         entry.at = now;
@@ -293,6 +300,7 @@ impl Heartbeats {
             open_for: entry.connection.map(|(_, since)| now.saturating_sub(since)),
             is_stopping: entry.is_stopping(now),
             before_start: entry.before_start,
+            before_cut: entry.before_cut,
         })
     }
 

@@ -7,6 +7,9 @@ use super::evidence::GroupEvidence;
 use super::heartbeats::{Heard, length};
 use crate::routes::group::{ElectionCause, Group, GroupChange, Progress};
 
+/// The largest message of a stock broker, with its properties. Source: RocketMQ `maxMessageSize`.
+const MESSAGE_BYTES_MAX: i64 = (4 * 1024 + 64) * 1024;
+
 impl GroupEvidence {
     /// Whether this member has lost all of its log, or a part that another member has. As the master it would make the
     /// others cut their logs. A stock broker that starts is suspect until its first heartbeat.
@@ -75,8 +78,24 @@ impl GroupEvidence {
         let mut forced = group.elections.iter().filter(|of| of.cause == ElectionCause::Forced);
         before_start
             .filter(|log| !forced.any(|of| of.master == id && log.epoch < of.master_epoch))
-            .max(group.logs.get(&id).copied())
+            .max(self.recorded_log(group, id))
             .max(self.copied_before_restart(group).filter(|_| group.master() == Some(id)))
+    }
+
+    /// This member's record, without an incomplete message that it has cut since. A stock slave copies its log in blocks,
+    /// and cuts such a message when it loses its master. That is no loss, because the message was never acknowledged.
+    fn recorded_log(&self, group: &Group, id: u64) -> Option<Progress> {
+        let recorded = *group.logs.get(&id)?;
+        let is_whole =
+            |master| self.reported_log(group, master) >= group.logs.get(&master).copied();
+        let same_process = self.of(group, id).filter(|heard| heard.before_cut >= Some(recorded));
+        let cut = same_process.and_then(|heard| heard.beat.progress).filter(|log| {
+            log.epoch == recorded.epoch
+                && (1..MESSAGE_BYTES_MAX).contains(&recorded.max_offset.saturating_sub(log.max_offset))
+                // Otherwise it may have cut whole messages, to fit a master that has lost them.
+                && group.master().is_some_and(|master| master == id || is_whole(master))
+        });
+        cut.or(Some(recorded))
     }
 
     /// The latest log that any member has copied from the master's former processes. The present epoch is left out,

@@ -137,8 +137,11 @@ fn candidates<'e>(
 }
 
 /// Why a group has no master that serves, and what helps. `None` means that it has one, as far as is known.
-pub(super) fn why_no_master(group: &Group, evidence: &GroupEvidence) -> Option<String> {
-    const FORCE: &str = "`signpost groups elect NAME --member ID --force`";
+pub(super) fn why_no_master(name: &str, group: &Group, evidence: &GroupEvidence) -> Option<String> {
+    // An operator may paste these commands into a shell.
+    let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
+    let name = if is_plain && !name.starts_with('-') { name } else { "NAME" };
+    let force = format!("`signpost groups elect {name} --member ID --force`");
     // `signpost groups` lists only members at their recorded addresses.
     let is_listed = |of: &Heard| group.is_at(of.beat.id, &of.beat.address);
     let latest = evidence.heard.iter().max_by_key(|of| (of.latest_log(), is_listed(of)));
@@ -147,8 +150,10 @@ pub(super) fn why_no_master(group: &Group, evidence: &GroupEvidence) -> Option<S
         format!(". First start broker {} at {}: it has the latest log", beat.id, beat.address)
     });
     let left = match evidence.heard.is_empty() {
-        true => ". If its master runs without a group now, run `signpost groups clean NAME`",
-        false => "",
+        true => {
+            format!(". If its master runs without a group now, run `signpost groups clean {name}`")
+        }
+        false => String::new(),
     };
     Some(match &group.mastership {
         Mastership::Held(master) => {
@@ -156,30 +161,30 @@ pub(super) fn why_no_master(group: &Group, evidence: &GroupEvidence) -> Option<S
             let mut needed = group.in_sync.iter().filter(is_needed);
             if let Some(id) = needed.find(|id| evidence.has_lost_messages(group, **id)) {
                 return Some(format!(
-                    "member {id} has restarted and has not reported all of its former log. Stop it, and start it with its \
-                     former store. Or start all others, and if none is elected, choose the latest log with {FORCE}"
+                    "member {id} has not reported all of its former log. Stop it, and start it with its \
+                     former store. Or start all others, and if none is elected, choose the latest log with {force}"
                 ));
             }
             let cause = evidence.master_end(group)?;
             format!(
                 "its master, member {master}, is {cause}, and no other member that is in sync sends heartbeats. Start \
-                 member {}, or accept losses with {FORCE}. If they run, look at their logs first: the replicas may refuse them",
+                 member {}, or accept losses with {force}. If they run already, read what they have logged: the replicas may be refusing them",
                 itertools::join(&group.in_sync, " or ")
             )
         }
         Mastership::FirstToAsk => "none of its brokers has asked for a master yet".to_owned(),
         Mastership::Awaited(address) if group.is_out_of_date() => format!(
             "the broker at {address} has registered as the master, but a member that is away or has a later log may have \
-             replaced it. Start all members, and remove those that are gone for good with `signpost groups clean NAME --member ID`. \
-             Or choose the one with the latest log with {FORCE}{warning}"
+             replaced it. Start all members, and remove those that are gone for good with `signpost groups clean {name} --member ID`. \
+             Or choose the one with the latest log with {force}{warning}"
         ),
         Mastership::Awaited(address) => format!(
             "its master was at {address}, and does not use this controller yet, or lacks its messages. Start that \
-             broker with this controllerAddr and its former store, or accept losses with {FORCE}"
+             broker with this controllerAddr and its former store, or accept losses with {force}"
         ),
         Mastership::Unknown => format!(
             "it was restored or cleaned, or had another controller, and it is not known which was the master. A master that still \
-             runs will register. If none does, or more than one, start all members, and choose the one with the latest log with {FORCE}{warning}{left}"
+             runs will register. If none does, or more than one, start all members, and choose the one with the latest log with {force}{warning}{left}"
         ),
     })
 }

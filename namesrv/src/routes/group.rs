@@ -139,7 +139,7 @@ pub enum GroupRefusal {
     UnknownGroup,
     #[error("it has no member {0}")]
     UnknownMember(u64),
-    #[error("it belongs to the cluster {0}; choose another broker name")]
+    #[error("it belongs to the cluster {0}; name that cluster, or choose another broker name")]
     OtherCluster(ClusterName),
     #[error(
         "there is no room for more; `signpost groups clean` removes what is not needed any more"
@@ -160,20 +160,21 @@ pub enum GroupRefusal {
     #[error("the in-sync set must hold the master, and differ from the present one")]
     InSyncSet,
     #[error(
-        "member {0} is not known to hold all acknowledged messages; force the election, and some may be lost"
+        "member {0} is not known to hold all acknowledged messages; you can force the election with `signpost groups \
+         elect --force`, and some may be lost"
     )]
     NotInSync(u64),
-    #[error("member {0} sends no heartbeats")]
+    #[error("member {0} sends no heartbeats, has sent none for half its time-out, or is stopping")]
     NotAlive(u64),
     #[error("nobody can be elected: {0}")]
     NoCandidate(String),
-    #[error("member {0} is alive; stop it first, or force this")]
+    #[error("member {0} is alive; stop it first, or use `signpost groups clean --force`")]
     Alive(u64),
     #[error("member {0} is the master; elect another one first, or remove the whole group")]
     IsMaster(u64),
     #[error(
         "it has begun without this broker, whose id {0} is another controller's; as a slave it would lose its messages. To \
-         keep them, stop the old brokers and then the new ones, run `signpost groups clean NAME`, and start the old ones first"
+         keep them, stop the old brokers and then the new ones, run `signpost groups clean` for this group, and start the old ones first"
     )]
     ForeignId(u64),
 }

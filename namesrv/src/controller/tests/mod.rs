@@ -28,7 +28,14 @@ fn beat(id: u64) -> Beat {
 /// A heartbeat on a connection that has been open for a minute.
 fn heard(id: u64, seconds_ago: u32) -> Heard {
     let (age, open_for) = (seconds_ago * SECOND, Some(60 * SECOND));
-    Heard { beat: beat(id), age, open_for, is_stopping: false, before_start: None }
+    Heard {
+        beat: beat(id),
+        age,
+        open_for,
+        is_stopping: false,
+        before_start: None,
+        before_cut: None,
+    }
 }
 
 fn reporting(id: u64, epoch: i32, length: Option<i64>) -> Heard {
@@ -177,7 +184,8 @@ fn a_group_whose_brokers_know_a_later_epoch_elects_nobody_by_what_it_knew() {
         let with_stale_copy = vec![member, elsewhere(reporting(4, 1, Some(99)))];
         let evidence = judged(&awaiting, with_stale_copy, 60, None);
         assert_eq!(next_change(&awaiting, &evidence, 7, None), None);
-        let why = plan::why_no_master(&awaiting, &evidence).expect("it has none");
+        let why = plan::why_no_master("g", &awaiting, &evidence).expect("it has none");
+        assert!(why.contains("`signpost groups elect g --member ID --force`"), "{why}");
         assert_eq!(why.contains("First start broker 4"), is_unlisted, "{why}");
     }
     // One broker has moved since the backup, and one is new.
@@ -281,6 +289,28 @@ fn the_recorded_logs_outlast_the_heartbeats_and_allow_what_a_slave_must_cut() {
         let has_lost = [2, 3].map(|id| evidence.has_lost_messages(&elected, id));
         assert_eq!(has_lost, [true, kept.is_some()], "force accepts only the new master's loss");
         assert!(Group::after(Some(&elected), (3, "C", &first), None).is_err(), "a former epoch");
+    }
+}
+
+#[test]
+fn a_running_slave_may_cut_an_incomplete_message_that_is_in_its_record() {
+    const MIB: i64 = 1 << 20;
+    let logs = [(1, log(9 * MIB)), (2, log(8 * MIB))].into();
+    let group = after(&group(), GroupChange::RecordLogs { master_epoch: 1, logs });
+    for (connection, slave, master, has_lost, why) in [
+        (7, 8 * MIB - 304, 9 * MIB, false, "it has cut an incomplete message"),
+        (8, 8 * MIB - 304, 9 * MIB, true, "it may be a new process"),
+        (7, 3 * MIB, 9 * MIB, true, "no message is that large"),
+        (7, 8 * MIB - 304, 8 * MIB - 304, true, "it has followed a master that has lost messages"),
+    ] {
+        let mut heartbeats = heartbeats::Heartbeats::default();
+        for (connection, length) in [(7, 8 * MIB), (connection, slave)] {
+            heartbeats.hear(connection, "g", reporting(2, 1, Some(length)).beat, SECOND);
+        }
+        let before_start = Some(log(9 * MIB));
+        let master = Heard { open_for: None, before_start, ..reporting(1, 1, Some(master)) };
+        let evidence = GroupEvidence::new(&group, heartbeats.of("g", SECOND).chain([master]));
+        assert_eq!(evidence.has_lost_messages(&group, 2), has_lost, "{why}");
     }
 }
 
