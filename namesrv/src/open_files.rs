@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use rustix::io::Errno;
 use rustix::process::{Resource, getrlimit};
 
 /// The number of open files, and its limit.
@@ -18,7 +19,10 @@ impl OpenFiles {
     pub fn now() -> Option<Self> {
         let max = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
         // The directory that is being listed is an open file itself.
-        let open = fs::read_dir("/proc/self/fd").ok()?.count().saturating_sub(1) as u64;
+        let open = match fs::read_dir("/proc/self/fd") {
+            Err(error) if Errno::from_io_error(&error) == Some(Errno::MFILE) => max,
+            listed => listed.ok()?.count().saturating_sub(1) as u64,
+        };
         Some(Self { open, max })
     }
 }

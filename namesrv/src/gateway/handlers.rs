@@ -105,7 +105,7 @@ pub(super) fn answer(
     let limit = shared.service.config.limits.body_bytes;
     // Registrations have a limit of their own.
     if request.code != code::REGISTER_BROKER && request.body.len() > limit {
-        let (what, limit) = ("bytes of body".into(), limit as u64);
+        let (what, limit) = ("the body, in bytes,".into(), limit as u64);
         return Err(ServiceError::TooLarge { what, limit });
     }
     let field = |name| request.ext.get(name).ok_or(HeaderError::Missing(name));

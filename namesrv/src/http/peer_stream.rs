@@ -1,8 +1,8 @@
 //! The stream between hyper and a peer. It closes connections whose peer has stopped reading, and explains errors of
 //! requests that hyper cannot parse.
 //!
-//! hyper limits how long a request may take to arrive, but not how long an answer may wait to be read. So a peer that
-//! never reads would keep its connection for ever.
+//! hyper does not limit how long an answer may wait to be read. So a peer that never reads would keep its connection
+//! for ever.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;

@@ -38,7 +38,7 @@ pub(super) enum HttpError {
     #[error("the body did not arrive in time")]
     SlowBody,
     /// The body ended before its announced length, or its chunks were malformed.
-    #[error("body: expected as many bytes as were announced")]
+    #[error("body: expected as many bytes as were announced, or well-formed chunks")]
     CutBody,
     #[error("expected a request of HTTP/1.1")]
     Unparsed,

@@ -152,6 +152,8 @@ async fn drive(
             served.is_closing.store(true, Ordering::Relaxed);
             match timeout(Duration::from_millis(limits.last_request_ms), connection.as_mut()).await {
                 Ok(ended) => ended,
+                // hyper would wait for the rest of a first request's head.
+                Err(_) if served.has_had_no_request() => return,
                 Err(_) => {
                     connection.as_mut().graceful_shutdown();
                     connection.await
@@ -175,11 +177,18 @@ impl ServedConnection {
         };
         let is_upload_refused = has_body && !response.status().is_success();
         self.traffic.is_upload_refused.store(is_upload_refused, Ordering::Relaxed);
-        if self.is_closing.load(Ordering::Relaxed) {
+        // With these statuses the rest of the request is not read, so the connection cannot be used again.
+        let is_unread = matches!(response.status().as_u16(), 408 | 413 | 415 | 431);
+        if is_unread || self.is_closing.load(Ordering::Relaxed) {
             response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
         }
         self.in_flight.fetch_sub(1, Ordering::Relaxed);
         response
+    }
+
+    fn has_had_no_request(&self) -> bool {
+        self.in_flight.load(Ordering::Relaxed) == 0
+            && self.traffic.writes.load(Ordering::Relaxed) == 0
     }
 
     /// Answers a request on a connection beyond the limit. The connection is closed afterwards, unless it has got a

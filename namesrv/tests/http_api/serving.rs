@@ -171,7 +171,8 @@ async fn a_client_that_reads_only_after_its_upload_hears_the_refusal() {
     for (kind, status) in [("application/json", "HTTP/1.1 413"), ("text/plain", "HTTP/1.1 415")] {
         let headers = format!("content-type: {kind}\r\ncontent-length: {}", body.len());
         let upload = format!("PUT /v1/kv/N/K HTTP/1.1\r\n{headers}\r\n\r\n{body}");
-        assert!(hear_all(&mut served.sent(&upload).await).await.starts_with(status));
+        let heard = hear_all(&mut served.sent(&upload).await).await;
+        assert!(heard.starts_with(status) && heard.contains("connection: close"), "{heard}");
     }
 }
 
@@ -264,6 +265,15 @@ async fn a_write_that_was_on_its_way_at_a_stop_is_refused_and_not_left_unanswere
     let heard = hear_all(&mut idle).await;
     assert!(heard.starts_with("HTTP/1.1 503") && heard.contains("stopping"), "{heard}");
     assert!(heard.contains("connection: close"), "{heard}");
+    served.end().await;
+}
+
+#[tokio::test]
+async fn half_a_head_does_not_delay_a_stop() {
+    let served = serving(ServeLimits { drain_ms: 600_000, ..ServeLimits::default() }).await;
+    let _unfinished = served.sent("GET /livez HTTP/1.1\r\nho").await;
+    // Connections are accepted in order.
+    is_answered(&mut served.sent(GET).await).await;
     served.end().await;
 }
 

@@ -24,8 +24,8 @@ pub enum CloseReason {
     /// No byte was read or written for this long.
     #[error("idle for {0:?}")]
     Idle(Duration),
-    /// The peer has read none of the bytes that wait for it for this long.
-    #[error("the peer read nothing for {0:?}")]
+    /// The peer has read so little that nothing could be written for this long.
+    #[error("the peer read so slowly that nothing could be written for {0:?}")]
     SlowReader(Duration),
     /// The peer has not ended its frame for this long.
     #[error("the peer did not end a frame in {0:?}")]
@@ -54,7 +54,7 @@ pub enum CloseReason {
 
 impl CloseReason {
     /// The reason for an error of the stream. A broken pipe means that the peer has reset the connection
-    /// before we wrote, since we never shut down one direction ourselves. With TLS, a peer whose process has ended
+    /// before we wrote, because we shut down our direction only after the last write. With TLS, a peer whose process has ended
     /// closes the connection without a `close_notify` alert, which shows as `UnexpectedEof`.
     pub(super) fn of_error(error: &io::Error) -> Self {
         match error.kind() {

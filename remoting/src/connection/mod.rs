@@ -159,6 +159,9 @@ struct ConnectionState {
     closed: CancellationToken,
     /// Bytes that were read so far. They distinguish a slow answer from a peer that does not respond at all.
     received_bytes: AtomicU64,
+    opened: Instant,
+    /// When bytes were last read, in milliseconds after `opened`.
+    last_read_ms: AtomicU64,
     is_kept: AtomicBool,
     /// Whether a one-way request was queued.
     has_notified: AtomicBool,
@@ -199,6 +202,8 @@ impl Connection {
             max_calls,
             closed,
             received_bytes: AtomicU64::new(inbox.len() as u64),
+            opened: Instant::now(),
+            last_read_ms: AtomicU64::new(0),
             is_kept: AtomicBool::new(false),
             has_notified: AtomicBool::new(false),
         };
@@ -313,6 +318,12 @@ impl Connection {
     fn received(&self, bytes: usize) {
         let received_bytes = self.received_bytes() + bytes as u64;
         self.0.received_bytes.store(received_bytes, Ordering::Relaxed);
+        self.0.last_read_ms.store(self.0.opened.elapsed().as_millis() as u64, Ordering::Relaxed);
+    }
+
+    /// When the peer has last sent something.
+    pub(crate) fn last_read(&self) -> Instant {
+        self.0.opened + Duration::from_millis(self.0.last_read_ms.load(Ordering::Relaxed))
     }
 
     /// How many bytes the peer has sent.

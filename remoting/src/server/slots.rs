@@ -46,9 +46,7 @@ struct OpenConnection {
     connection: Option<Connection>,
     /// Closes it after its requests are answered.
     end: CancellationToken,
-    /// How many bytes had been read at the last check, and since when that number is unchanged.
-    received_bytes: u64,
-    silent_since: Instant,
+    accepted: Instant,
 }
 
 /// The slot of one connection, which is free again when this is dropped.
@@ -79,12 +77,8 @@ impl ConnectionSlots {
             }
         };
         let end = shutdown.child_token();
-        let connection = OpenConnection {
-            connection: None,
-            end: end.clone(),
-            received_bytes: 0,
-            silent_since: Instant::now(),
-        };
+        let connection =
+            OpenConnection { connection: None, end: end.clone(), accepted: Instant::now() };
         let mut used = self.used.lock();
         used.connections.insert(id, connection);
         self.warn_if_few_are_free(&mut used);
@@ -97,14 +91,11 @@ impl ConnectionSlots {
         let mut used = self.used.lock();
         let mut silent = Vec::new();
         if let Some(silence) = self.limits.silence {
-            for (id, open) in &mut used.connections {
-                let received_bytes = open.connection.as_ref().map_or(0, Connection::received_bytes);
-                if received_bytes != open.received_bytes {
-                    (open.received_bytes, open.silent_since) = (received_bytes, now);
-                }
+            for (id, open) in &used.connections {
+                let since = open.connection.as_ref().map_or(open.accepted, Connection::last_read);
                 let is_kept = open.connection.as_ref().is_some_and(Connection::is_kept);
-                if !is_kept && !open.end.is_cancelled() && now >= open.silent_since + silence {
-                    silent.push((open.silent_since, *id));
+                if !is_kept && !open.end.is_cancelled() && now >= since + silence {
+                    silent.push((since, *id));
                 }
             }
         }

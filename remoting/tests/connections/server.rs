@@ -211,7 +211,7 @@ async fn when_all_places_are_taken_the_most_silent_connections_make_room() {
     }
     assert!(server.take_reasons().is_empty(), "nobody needs a place");
     for mut silent in silent {
-        // `busy` is older and is silent now too, but a connection that has never asked goes first.
+        // `busy` is older and is silent now too, but for less long.
         sleep(3 * SECOND).await;
         new.push(server.connect());
         ask(new.last_mut().unwrap(), 105).await;
@@ -219,7 +219,11 @@ async fn when_all_places_are_taken_the_most_silent_connections_make_room() {
         assert_eq!(timeout(SECOND, silent.receive()).await, Ok(None));
     }
     ask(&mut busy, 105).await;
-    // The next connection waits until one that has sent requests has been silent for `silence`.
+    // Silence counts from a connection's last request, so this one does not wait.
+    let (mut prompt, begun) = (server.connect(), Instant::now());
+    ask(&mut prompt, 105).await;
+    assert_eq!((begun.elapsed(), new[0].receive().await), (Duration::ZERO, None));
+    // The next connection waits until another has been silent for `silence`.
     let mut next = server.connect();
     let (begun, mut answered) = (Instant::now(), None);
     next.send(request(105, 7)).await;
@@ -229,7 +233,7 @@ async fn when_all_places_are_taken_the_most_silent_connections_make_room() {
     }
     assert!(answered.flatten().is_some());
     assert!((2 * SECOND..4 * SECOND).contains(&begun.elapsed()), "{:?}", begun.elapsed());
-    assert_eq!(new[0].receive().await, None);
+    assert_eq!(new[1].receive().await, None);
     ask(&mut kept, 105).await;
     ask(&mut busy, 105).await;
 }
