@@ -99,7 +99,8 @@ impl Service {
         let found = self.topics.get(topic).ok_or_else(|| Refused::no_topic(topic))?;
         match queue_id {
             Some(queue_id) if queue_id >= found.read_queue_nums => Err(Refused::system(format!(
-                "queueId[{queue_id}] is illegal, topic:[{topic}] topicConfig.readQueueNums:[{}]",
+                "queueId[{}] is illegal, topic:[{topic}] topicConfig.readQueueNums:[{}]",
+                queue_id.cast_signed(),
                 found.read_queue_nums
             ))),
             _ => Ok(found),

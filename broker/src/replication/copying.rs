@@ -227,6 +227,9 @@ impl<'a> MasterLink<'a> {
             self.report().await?;
             let known = self.confirmed.min(self.offset);
             reader.confirm(|confirmed| confirmed.offset = confirmed.offset.max(known));
+            if known > 0 {
+                self.replication.note_confirmed();
+            }
             self.replication.note_log_epoch(self.epochs.at(self.offset).map(|(epoch, _)| epoch));
             self.receive().await?;
         }

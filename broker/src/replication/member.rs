@@ -188,6 +188,7 @@ impl Member {
         let mastership =
             Arc::new(Mastership::new(me.id, roles, rules, log.epochs, service.reader.clone()));
         *replication.mastership.write() = Some(mastership.clone());
+        replication.note_confirmed();
         tracing::info!(member = me.id, epoch, log_end = log.end, "this broker is the master");
         let (panics, ended) = (&service.panics, &mastership.ended);
         self.duties.spawn(panics.watch(service.clone().deliver_delayed(ended.clone())));

@@ -83,6 +83,8 @@ pub(crate) struct Replication {
     member: AtomicU64,
     /// Whether the store has got its member id from this group, and so its epochs, too.
     is_id_given_here: AtomicBool,
+    /// Whether the confirm offset has been set since this broker's start.
+    has_confirmed: AtomicBool,
     /// The last epoch in the log. -1: none.
     log_epoch: AtomicI32,
     /// The end of the log at the time when the topic table was last copied from the master.
@@ -116,6 +118,7 @@ impl Replication {
             mastership: RwLock::default(),
             member: AtomicU64::new(0),
             is_id_given_here: AtomicBool::new(false),
+            has_confirmed: AtomicBool::new(false),
             log_epoch: AtomicI32::new(last_epoch.map_or(-1, |epoch| epoch.number)),
             topics_as_of: AtomicU64::new(0),
             truncated_bytes: AtomicU64::new(0),
@@ -167,6 +170,10 @@ impl Replication {
         self.mastership.read().clone()
     }
 
+    fn note_confirmed(&self) {
+        self.has_confirmed.store(true, Ordering::Release);
+    }
+
     fn note_log_epoch(&self, epoch: Option<Epoch>) {
         self.log_epoch.store(epoch.map_or(-1, |epoch| epoch.number), Ordering::Relaxed);
     }
@@ -178,9 +185,10 @@ impl Service {
         self.replication.as_ref().is_some_and(|replication| replication.mastership().is_none())
     }
 
-    /// Whether this broker waits to join its group. After a crash it does not know until then how much of its log is confirmed.
-    pub(crate) fn is_joining(&self) -> bool {
-        self.replication.as_ref().is_some_and(|replication| replication.member() == 0)
+    /// Whether the confirm offset may be lower than consumers have seen it. After a crash it is the saved one, until this
+    /// member leads or a master tells it the present one.
+    pub(crate) fn has_old_confirm_offset(&self) -> bool {
+        self.replication.as_ref().is_some_and(|it| !it.has_confirmed.load(Ordering::Acquire))
     }
 
     /// In a group, refuses messages and changes, unless this broker is a master whose in-sync set can confirm them.

@@ -8,14 +8,13 @@
 //! | `membership.rs` | clients of groups (34, 35, 38, 40, 46), their queues (41, 42, 400) |
 //! | this file | what slaves ask their master (43, 45, 402) |
 //! | `topics.rs`, `groups.rs`, `runtime.rs`, `ask_consumer.rs` | what operators ask and change |
-//! | `one_way.rs` | no request: the warning about a one-way send that was refused |
+//! | `warnings.rs` | no request: log lines about refused one-way sends, and about connections that were cut |
 //! | `pending_changes.rs` | no request: the changes of topics that the broker fetches from the name cluster itself |
 //! | `../replication/reports.rs` | what operators ask about copies (907, 1007) |
 
 mod ask_consumer;
 mod groups;
 pub(crate) mod membership;
-mod one_way;
 mod pending_changes;
 mod pull;
 mod query;
@@ -23,6 +22,7 @@ mod runtime;
 mod send;
 mod send_back;
 mod topics;
+mod warnings;
 
 use std::sync::Arc;
 
@@ -32,7 +32,7 @@ use signpost_remoting::connection::CloseReason;
 use signpost_remoting::request::{self as code, *};
 use signpost_remoting::{Connection, Handler, RemotingCommand, Reply, response};
 
-use self::one_way::OneWayWarnings;
+use self::warnings::{CutWarnings, OneWayWarnings};
 use crate::not_served;
 use crate::refused::{Answer, Refused, done};
 use crate::service::Service;
@@ -43,11 +43,12 @@ const NO_GROUP_USES_POP: &str = r#"{"messageRequestModeMap":{}}"#;
 pub(crate) struct Requests {
     service: Arc<Service>,
     one_way: OneWayWarnings,
+    cuts: CutWarnings,
 }
 
 impl Requests {
     pub(crate) fn new(service: Arc<Service>) -> Self {
-        Self { service, one_way: OneWayWarnings::default() }
+        Self { service, one_way: OneWayWarnings::default(), cuts: CutWarnings::default() }
     }
 
     /// Returns the reply if a request is for a broker of another name. Such requests arrive if this broker has got the
@@ -164,6 +165,7 @@ impl Handler for Requests {
     fn closed(&self, connection: &Connection, reason: &CloseReason) {
         self.service.connections.lock().remove(&connection.id());
         tracing::debug!(peer = %connection.peer(), %reason, "client gone");
+        self.cuts.closed(connection.peer(), reason);
         let changed = self.service.clients.lock().closed(connection.id());
         membership::notify(&self.service, changed);
     }

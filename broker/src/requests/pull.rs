@@ -130,8 +130,7 @@ impl Service {
             let text = format!("subscription group no permission, {}", group.group_name);
             return Err(Refused::new(response::NO_PERMISSION, text));
         }
-        let queue_id = u32::try_from(queue_id).unwrap_or(u32::MAX);
-        if self.readable(topic, Some(queue_id))?.perm & perm::READ == 0 {
+        if self.readable(topic, Some(queue_id.cast_unsigned()))?.perm & perm::READ == 0 {
             let text = format!("the topic[{topic}] pulling message is forbidden");
             return Err(Refused::new(response::NO_PERMISSION, text));
         }

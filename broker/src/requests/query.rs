@@ -85,6 +85,7 @@ impl Service {
         let queue_id = queue_id.cast_signed();
         let upper = boundary.is_some_and(|name| name.eq_ignore_ascii_case("UPPER"));
         let boundary = if upper { Boundary::Upper } else { Boundary::Lower };
+        self.require_known_end(&topic, queue_id).await?;
         let offset =
             self.reading(move |reader| reader.offset_at(&topic, queue_id, timestamp_ms, boundary));
         Ok(offset_answer(offset.await?))
@@ -94,15 +95,31 @@ impl Service {
     pub(super) async fn queue_bound(self: Arc<Self>, request: RemotingCommand) -> Answer {
         let QueueHeader { topic, queue_id } = QueueHeader::from_ext(&request.ext)?;
         let queue_id = queue_id.cast_signed();
-        let stored = self.is_joining().then(|| self.reader.stored_bounds(&topic, queue_id));
+        if request.code == GET_MAX_OFFSET {
+            self.require_known_end(&topic, queue_id).await?;
+        }
         let bounds = self.reading(move |reader| reader.bounds(&topic, queue_id));
         let QueueBounds { min_offset, max_offset } = bounds.await?;
-        if request.code == GET_MAX_OFFSET && stored.is_some_and(|all| all.max_offset > max_offset) {
-            let text = "this broker has not joined its group yet, so it does not know where this queue ends: \
-                        `signpost groups` says why";
+        Ok(offset_answer(if request.code == GET_MAX_OFFSET { max_offset } else { min_offset }))
+    }
+
+    /// Refuses if a queue may seem shorter than consumers have seen it. They would go back, and get its messages again.
+    async fn require_known_end(
+        self: &Arc<Self>,
+        topic: &str,
+        queue_id: i32,
+    ) -> Result<(), Refused> {
+        if !self.has_old_confirm_offset() {
+            return Ok(());
+        }
+        let (stored, topic) = (self.reader.stored_bounds(topic, queue_id), topic.to_owned());
+        let confirmed = self.reading(move |reader| reader.bounds(&topic, queue_id)).await?;
+        if stored.max_offset > confirmed.max_offset {
+            let text = "this broker has not joined its group or reached its master yet, so it does not know where \
+                        this queue ends: `signpost groups` says why";
             return Err(Refused::new(response::SERVICE_NOT_AVAILABLE, text));
         }
-        Ok(offset_answer(if request.code == GET_MAX_OFFSET { max_offset } else { min_offset }))
+        Ok(())
     }
 
     /// GET_EARLIEST_MSG_STORETIME (32). RocketMQ answers -1 for a queue without messages.

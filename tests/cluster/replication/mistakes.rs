@@ -244,6 +244,10 @@ async fn a_member_that_cannot_join_tells_no_end_of_a_queue_that_may_be_too_low()
     let bound = |code, topic| command(code, &[("topic", topic), ("queueId", "0")]);
     insist(&client, master.address, bound(request::GET_MIN_OFFSET, TOPIC)).await;
     insist(&client, master.address, bound(request::GET_MAX_OFFSET, NAME)).await;
-    let refused = done(&client, &to, bound(request::GET_MAX_OFFSET, TOPIC)).await;
-    assert!(refused.expect_err("the tail may be confirmed").contains("has not joined its group"));
+    let now = [("topic", TOPIC), ("queueId", "0"), ("timestamp", "9999999999999")];
+    let by_time = command(request::SEARCH_OFFSET_BY_TIMESTAMP, &now);
+    for request in [bound(request::GET_MAX_OFFSET, TOPIC), by_time] {
+        let refused = done(&client, &to, request).await.expect_err("the tail may be confirmed");
+        assert!(refused.contains("has not joined its group"), "{refused}");
+    }
 }
