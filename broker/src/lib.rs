@@ -16,7 +16,7 @@
 //! | `panics.rs` | ends the broker when a background task has panicked |
 //! | `held.rs`, `concurrency_limit.rs` | pulls that wait for a message, and the limit on concurrent reads |
 //! | `schedule.rs` | delayed messages, and their delivery |
-//! | `metrics.rs`, `statistics.rs` | counters; metrics over HTTP |
+//! | `metrics.rs`, `statistics.rs`, `metrics_port.rs` | counters; metrics over HTTP |
 //! | `data_dir.rs`, `required_tables.rs`, `clock.rs`, `durable.rs` | the data directory and its lock; the tables that it must have; the time that has really passed; small files that survive a crash |
 //! | [`BrokerConfig`] (`config.rs`), `names.rs`, `refused.rs`, `not_served.rs` | options; legal names; errors as RocketMQ answers them; features that are missing |
 //! | [`store`] | the commit log, and what is built from it: consume queues, index; retention |
@@ -41,6 +41,7 @@ mod groups;
 mod held;
 mod locks;
 mod metrics;
+mod metrics_port;
 mod name_cluster;
 mod name_replicas;
 mod names;

@@ -1,16 +1,10 @@
-//! Counts what passes through the broker, for operators, and serves it to Prometheus with `GET /metrics`.
+//! Counts what passes through the broker, for operators and for Prometheus.
 //! The names are RocketMQ 5's (`BrokerMetricsConstant`, `DefaultStoreMetricsConstant`).
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
 use std::time::Instant;
 
-use axum::Router;
-use axum::extract::State;
-use axum::http::{StatusCode, header};
-use axum::response::{IntoResponse, Response};
-use axum::routing::get;
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use prometheus_client::encoding::text;
@@ -21,9 +15,6 @@ use prometheus_client::registry::Registry;
 use signpost_remoting::body::stats::RecentThroughput;
 use signpost_remoting::message::{RETRY_PREFIX, StoredMessage};
 use smart_default::SmartDefault;
-use tokio::net::TcpListener;
-use tokio::sync::Mutex as AsyncMutex;
-use tokio_util::sync::CancellationToken;
 
 use crate::clock;
 use crate::names;
@@ -33,9 +24,6 @@ use crate::statistics::{Counted, Rates, Statistics, Times, Unit};
 
 /// Names and values that tell the series of a metric apart.
 type Labels<const N: usize> = [(&'static str, String); N];
-
-/// The content type of OpenMetrics.
-const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
 /// The size of the messages of one append. Prometheus gets the bytes of their bodies, as the first release defined that
 /// metric. RocketMQ's tools get those of whole records.
@@ -228,30 +216,8 @@ pub(crate) fn remove_deleted(Service { metrics, topics, groups, .. }: &Service) 
     metrics.dead_letters.retain(|[(_, group)]| groups.has(group));
 }
 
-/// Serves until the token is cancelled. A connection may outlive this function, and must not keep the broker's state.
-pub(crate) async fn serve(listener: TcpListener, service: Weak<Service>, stop: CancellationToken) {
-    let app = Router::new().route("/metrics", get(answer)).with_state((service, Arc::default()));
-    let serving = axum::serve(listener, app).into_future();
-    if let Some(Err(error)) = stop.run_until_cancelled(serving).await {
-        tracing::error!(%error, "metrics are not served any more");
-    }
-}
-
-/// Scrapes run one at a time. They do not queue with the consumers' reads, or an overloaded broker would have no metrics.
-async fn answer(State((service, turns)): State<(Weak<Service>, Arc<AsyncMutex<()>>)>) -> Response {
-    let turn = turns.lock_owned().await;
-    let Some(service) = service.upgrade() else {
-        return (StatusCode::SERVICE_UNAVAILABLE, "the broker has stopped").into_response();
-    };
-    let scraped = service.tasks.clone().spawn_blocking(move || (metrics_of(&service), turn).0);
-    match scraped.await.unwrap_or_else(|error| Err(Refused::system(error.to_string()))) {
-        Ok(text) => ([(header::CONTENT_TYPE, CONTENT_TYPE)], text).into_response(),
-        Err(refused) => (StatusCode::SERVICE_UNAVAILABLE, refused.remark).into_response(),
-    }
-}
-
 /// All metrics as text. Reads the ends of queues.
-fn metrics_of(service: &Service) -> Result<String, Refused> {
+pub(crate) fn metrics_of(service: &Service) -> Result<String, Refused> {
     remove_deleted(service);
     let watermark = Family::<Labels<1>, Gauge>::default();
     for (processor, count) in [("pull", service.reads.taken()), ("held_pull", service.held.count())]

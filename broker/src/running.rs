@@ -18,11 +18,11 @@ use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::metrics;
 use crate::replication::Member;
 use crate::requests::{Requests, membership, topics_for_slaves};
 use crate::service::Service;
 use crate::topic_reports::report_topics;
+use crate::{metrics, metrics_port};
 
 /// How often the broker looks for silent clients and old messages. RocketMQ does both every 10 s.
 const UPKEEP_EVERY: Duration = Duration::from_secs(10);
@@ -166,7 +166,11 @@ fn start_background(
     }
     tasks.spawn(panics.watch(upkeep(service.clone(), stop.clone())));
     if let Some(listener) = listeners.metrics.take() {
-        tasks.spawn(panics.watch(metrics::serve(listener, Arc::downgrade(service), stop.clone())));
+        tasks.spawn(panics.watch(metrics_port::serve(
+            listener,
+            Arc::downgrade(service),
+            stop.clone(),
+        )));
     }
     tasks
 }

@@ -20,6 +20,16 @@ use crate::support::{Names, Peer, SOON, Stage, assert_code, config, soon, start}
 const PATIENCE: Duration = Duration::from_secs(20);
 
 #[tokio::test]
+async fn idle_connections_to_the_metrics_port_make_room_for_new_ones() {
+    let stage = Stage::start(&["--metrics-listen=127.0.0.1:0"]).await;
+    let port = stage.broker.metrics_addr().unwrap();
+    let mut oldest = TcpStream::connect(port).await.unwrap();
+    let _idle = join_all((0..40).map(|_| TcpStream::connect(port))).await;
+    assert_eq!(http::get(port, "/metrics", PATIENCE).await.unwrap().status, 200);
+    timeout(PATIENCE, oldest.read_to_end(&mut Vec::new())).await.expect("it is closed").unwrap();
+}
+
+#[tokio::test]
 async fn sends_beyond_the_bound_are_busy_and_what_was_acknowledged_is_there() {
     let stage = Stage::start_knowing(Names::start().await, &["T"], &["--pending-max=96KiB"]).await;
     let producer = stage.producer();
