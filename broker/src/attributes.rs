@@ -41,6 +41,11 @@ impl TopicAttributes {
         TableFile::open(path, "table of topics' attributes", |_| false).map(Self)
     }
 
+    /// Writes the table in one file; see [`TableFile::finish`].
+    pub(crate) fn finish(&self) {
+        self.0.finish();
+    }
+
     pub(crate) fn of(&self, topic: &str) -> Attributes {
         self.0.look().topic_attributes.get(topic).cloned().unwrap_or_default()
     }

@@ -45,6 +45,11 @@ impl Deletions {
         TableFile::open(path, "table of deleted topics", forget).map(Self)
     }
 
+    /// Writes the table in one file; see [`TableFile::finish`].
+    pub(crate) fn finish(&self) {
+        self.0.finish();
+    }
+
     /// Remembers a deletion, durably.
     pub(crate) async fn add(&self, topic: &str, physical_offset: i64) -> Result<(), Refused> {
         self.0.set(&format!("{topic} {physical_offset}"), Some(physical_offset)).await

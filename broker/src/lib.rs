@@ -22,8 +22,8 @@
 //! | [`store`] | the commit log, and what is built from it: consume queues, index; retention |
 //!
 //! A send: `requests/send.rs` checks the request and finds or creates the topic, and the store's
-//! writer gives the message its offsets, and writes and syncs the batch. In a group, `replication/storing.rs` waits for the
-//! slaves. Then the answer goes out.
+//! writer gives the message its offsets, and writes and syncs the batch. Every send reaches the store through
+//! `replication/storing.rs`, which in a group also waits for the slaves. Then the answer goes out.
 //! A pull: `requests/pull.rs` checks the request and reads a piece of the log. If there is nothing yet, the pull waits
 //! in `held.rs` until the store reports a message.
 

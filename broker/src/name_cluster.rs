@@ -75,7 +75,7 @@ pub(crate) struct NameCluster {
     /// start count as confirmed.
     pub(crate) unconfirmed: TopicSet,
     /// Retry and dead-letter topics that this broker has created and not yet seen in a route. No send waits for that.
-    pub(crate) new_of_groups: TopicSet,
+    pub(crate) new_group_topics: TopicSet,
     /// Topics whose deletion the name cluster has ordered and this broker has not finished. The broker refuses new messages
     /// for them, because a retry of the deletion would delete these too. This repeats what `TopicChanges` knows, for sends
     /// to read without its lock.
@@ -105,7 +105,7 @@ impl NameCluster {
             // This value means "not registered". The broker's start replaces it.
             lease: watch::Sender::default().subscribe(),
             unconfirmed: TopicSet::default(),
-            new_of_groups: TopicSet::default(),
+            new_group_topics: TopicSet::default(),
             being_deleted: TopicSet::default(),
             listed_deletions: TopicSet::default(),
             failed_changes: Mutex::default(),

@@ -193,7 +193,7 @@ async fn upkeep(service: Arc<Service>, stop: CancellationToken) {
         membership::notify(&service, changed);
         service.clean().await;
         if service.replication.is_some()
-            && let Err(error) = service.store.keep_confirmed().await
+            && let Err(error) = service.store.save_confirm_offset().await
         {
             tracing::warn!(%error, "cannot note the confirm offset");
         }
@@ -208,6 +208,8 @@ async fn close(service: Arc<Service>) {
     let closing = move || {
         service.topics.finish();
         service.groups.finish();
+        service.attributes.finish();
+        service.deletions.finish();
         service.store.note_ages(service.clock.now_ms());
         if let Err(error) = service.clock.keep() {
             tracing::warn!(%error, "cannot write the clock file");

@@ -52,6 +52,16 @@ pub(crate) struct DeliveryProgress {
     pub(crate) offset_table: BTreeMap<usize, i64>,
 }
 
+/// The state of one level's delivery.
+#[derive(Debug, Clone, Default)]
+struct Delivery {
+    /// When the level must be checked again. `None` means: when a message arrives.
+    due: Option<i64>,
+    /// How many messages the last attempt has delivered.
+    delivered: usize,
+    has_failed: bool,
+}
+
 /// The rules of delayed messages.
 #[derive(Debug)]
 pub(crate) struct Schedule {
@@ -193,71 +203,77 @@ impl Service {
         // An earlier process, or a former master, may have had more levels.
         let end = |level| self.reader.stored_bounds(SCHEDULE_TOPIC, queue_of(level)).max_offset;
         let last_used = (1..=DELAY_LEVELS_MAX).rfind(|level| end(*level) > 0).unwrap_or(0);
-        // When each level must be checked again. `None` means: when a message arrives.
-        let mut due: Vec<Option<i64>> = vec![None; self.schedule.levels_ms.len().max(last_used)];
+        let mut levels = vec![Delivery::default(); self.schedule.levels_ms.len().max(last_used)];
         while !stop.is_cancelled() {
-            for (level, due) in (1..).zip(&mut due) {
-                let now = self.clock.now_ms();
-                if due.is_some_and(|due| due > now) {
-                    continue;
-                }
+            for (level, delivery) in (1..).zip(&mut levels) {
                 let next = progress.offset_table.entry(level).or_insert(0);
-                *due = self.deliver(level, next).await.unwrap_or_else(|refused| {
-                    tracing::warn!(
-                        level,
-                        reason = refused.remark,
-                        "delayed messages are not delivered, trying again"
-                    );
-                    Some(now + AGAIN_MS)
-                });
+                self.check_level(level, delivery, next).await;
             }
             if progress != written.0 && written.1.elapsed() >= WRITE_EVERY {
                 let is_written = self.write_progress(&progress).await;
                 written = (if is_written { progress.clone() } else { written.0 }, Instant::now());
             }
-            let earliest = due.iter().flatten().min().copied();
+            let earliest = levels.iter().filter_map(|delivery| delivery.due).min();
             let until_due =
                 earliest.map(|due| u64::try_from(due - self.clock.now_ms()).unwrap_or(0));
             let mut wait = until_due.map_or(IDLE, |due| Duration::from_millis(due).min(LOOK_EVERY));
             if progress != written.0 {
-                wait = wait.min(WRITE_EVERY);
+                wait = wait.min(WRITE_EVERY.saturating_sub(written.1.elapsed()));
             }
             stop.run_until_cancelled(timeout(wait, self.held.delayed.notified())).await;
         }
         self.write_progress(&progress).await;
     }
 
-    /// Delivers the messages of a level that are due, at most a batch. Returns when the level must be checked
+    /// Skips the messages of a level that retention has removed, and delivers those that are due.
+    async fn check_level(self: &Arc<Self>, level: usize, delivery: &mut Delivery, next: &mut i64) {
+        let first = self.reader.stored_bounds(SCHEDULE_TOPIC, queue_of(level)).min_offset;
+        if *next < first {
+            let messages = first - std::mem::replace(next, first);
+            tracing::error!(level, messages, "delayed messages were removed, and some may be lost");
+        }
+        let (now, from) = (self.clock.now_ms(), *next);
+        if delivery.due.is_some_and(|due| due > now) {
+            return;
+        }
+        // Often only one message is due. A whole batch would be read again for each of its messages.
+        let messages = (2 * delivery.delivered).clamp(2, BATCH.messages);
+        let outcome = self.deliver(level, next, Limits { messages, ..BATCH }).await;
+        if let (Err(refused), false) = (&outcome, delivery.has_failed) {
+            let reason = &refused.remark;
+            tracing::warn!(level, reason, "delayed messages are not delivered, trying again");
+        }
+        *delivery = Delivery {
+            has_failed: outcome.is_err(),
+            due: outcome.unwrap_or(Some(now + AGAIN_MS)),
+            delivered: usize::try_from(*next - from).unwrap_or(0),
+        };
+    }
+
+    /// Delivers the messages of a level that are due, within these limits. Returns when the level must be checked
     /// again; `None` means when a message arrives for it.
     async fn deliver(
         self: &Arc<Self>,
         level: usize,
         next: &mut i64,
+        limits: Limits,
     ) -> Result<Option<i64>, Refused> {
         if self.may_change().is_err() {
             return Ok(Some(self.clock.now_ms() + AGAIN_MS));
         }
-        let stored = self.reader.stored_bounds(SCHEDULE_TOPIC, queue_of(level));
-        if *next < stored.min_offset {
-            let messages = stored.min_offset - std::mem::replace(next, stored.min_offset);
-            tracing::error!(
-                level,
-                messages,
-                "removed delayed messages may not have been delivered"
-            );
+        let (stored, from) = (self.reader.stored_bounds(SCHEDULE_TOPIC, queue_of(level)), *next);
+        if from >= stored.max_offset {
+            return Ok(None);
         }
-        let from = *next;
         let read = move |reader: &Reader| {
             let bounds = reader.bounds(SCHEDULE_TOPIC, queue_of(level))?;
             let from = from.max(bounds.min_offset);
-            let read = || reader.read(SCHEDULE_TOPIC, queue_of(level), from, BATCH, &|_| true);
+            let read = || reader.read(SCHEDULE_TOPIC, queue_of(level), from, limits, &|_| true);
             (from < bounds.max_offset).then(read).transpose()
         };
         // Nothing wakes this task when a message that has arrived is confirmed.
         let soon = Some(self.clock.now_ms() + UNCONFIRMED_MS);
-        let Some(batch) = self.reading(read).await? else {
-            return Ok(soon.filter(|_| from < stored.max_offset));
-        };
+        let Some(batch) = self.reading(read).await? else { return Ok(soon) };
         let (mut handed_over, mut reached) = (Vec::new(), batch.next_offset);
         // The level is due again at once if it has more messages.
         let is_behind = batch.next_offset < batch.max_offset;
@@ -315,7 +331,7 @@ impl Service {
         }
         message.store_host = self.store_host;
         let (topic, size) = (message.topic.clone(), AppendSize::of(std::slice::from_ref(&message)));
-        let storing = self.storing(|store| store.append(vec![message]))?;
+        let storing = self.begin_append(|store| store.append(vec![message]))?;
         self.metrics.stored(&topic, size);
         Ok(Some(storing))
     }
@@ -330,7 +346,7 @@ impl Service {
             table_file::write(&path, &progress)
         };
         let written = tokio::task::spawn_blocking(write).await.unwrap_or_else(|it| Err(it.into()));
-        let failure = "cannot write how far the delayed messages have come";
+        let failure = "cannot write the progress of delayed messages";
         written.inspect_err(|error| tracing::error!(%error, "{failure}")).is_ok()
     }
 }

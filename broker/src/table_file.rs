@@ -303,7 +303,7 @@ fn take_changes<T: Table>(table: &mut T, path: &Path) -> io::Result<u64> {
             (Some(_), Some(torn)) => {
                 let what = format!(
                     "line {torn} of {} is damaged, and later changes follow it: restore the file from \
-                     a copy, or move it away, without the changes that it holds",
+                     a copy, or move it away, which loses its changes",
                     path.display()
                 );
                 return Err(io::Error::new(io::ErrorKind::InvalidData, what));

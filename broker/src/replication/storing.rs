@@ -56,7 +56,7 @@ impl PendingConfirmation {
 
 impl Service {
     /// Calls `append` to hand records to the store. Every record that the broker acknowledges passes through here.
-    pub(crate) fn storing(
+    pub(crate) fn begin_append(
         &self,
         append: impl FnOnce(&Store) -> Result<AppendFuture, StoreError>,
     ) -> Result<PendingConfirmation, StoreError> {

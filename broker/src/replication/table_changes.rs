@@ -69,7 +69,7 @@ impl Service {
         let stored = self.replication.as_ref().map(|replication| {
             // Of two records about one name the later one must have the later state.
             let _in_order = replication.sharing.lock();
-            self.storing(|store| store.append_table_change(json::standard(&look()).into()))
+            self.begin_append(|store| store.append_table_change(json::standard(&look()).into()))
         });
         async move {
             let Some(stored) = stored else { return Ok(()) };

@@ -56,7 +56,7 @@ impl Service {
     ///
     /// # Errors
     /// The broker holds a valid lease, and cannot fetch the changes.
-    pub(super) async fn catch_up(&self) -> Result<(), Refused> {
+    pub(super) async fn apply_missed_topic_changes(&self) -> Result<(), Refused> {
         let names = &self.name_cluster;
         if !names.may_have_missed_changes() {
             return Ok(());
@@ -74,7 +74,7 @@ impl Service {
 
     /// Waits until no earlier deletion can remove this topic after it has been created.
     pub(super) async fn wait_until_creatable(&self, topic: &str) -> Result<(), Refused> {
-        self.catch_up().await?;
+        self.apply_missed_topic_changes().await?;
         self.wait_for_deletion(topic).await?;
         self.wait_until_deletion_is_confirmed(topic).await
     }
@@ -144,12 +144,12 @@ impl Service {
     /// a topic while it waits for this broker to delete it, and so it may miss that the topic was created anew.
     async fn repeat_new_topics(&self) {
         let names = &self.name_cluster;
-        for topic in names.new_of_groups.all() {
+        for topic in names.new_group_topics.all() {
             if self.topics.get(&topic).is_none() {
-                names.new_of_groups.remove(&topic);
+                names.new_group_topics.remove(&topic);
             }
         }
-        for new in [&names.unconfirmed, &names.new_of_groups] {
+        for new in [&names.unconfirmed, &names.new_group_topics] {
             for topic in new.all() {
                 if !names.lease.borrow().settled {
                     return;

@@ -90,13 +90,13 @@ impl Service {
         connection: Connection,
         mut send: SendRequest,
     ) -> Result<Option<RemotingCommand>, Refused> {
-        self.catch_up().await?;
+        self.apply_missed_topic_changes().await?;
         self.wait_for_deletion(&send.header.topic).await?;
         // A send may recreate the topic only after the name cluster confirms its deletion.
         if self.config.auto_create_topics {
             self.wait_until_deletion_is_confirmed(&send.header.topic).await?;
         }
-        // The group comes first, so that a send that is refused for it creates no retry topic.
+        // The consumer group is found or created first. If that fails, the send must not create a retry topic.
         let mut group = None;
         if let Some(name) = send.header.topic.strip_prefix(RETRY_PREFIX) {
             let unknown =
@@ -166,7 +166,7 @@ impl Service {
                     let made = table.made_by_send(&header.topic, &header.default_topic, queues)?;
                     let names = &self.name_cluster;
                     let new =
-                        if is_retry(header) { &names.new_of_groups } else { &names.unconfirmed };
+                        if is_retry(header) { &names.new_group_topics } else { &names.unconfirmed };
                     new.add(&header.topic);
                     Ok(Some(made))
                 }
@@ -213,11 +213,11 @@ impl Service {
             message.queue_id = queue_id;
             self.schedule.delay_if_asked(message)?;
         }
-        // As in RocketMQ, a delayed message counts for its own topic only when it is delivered.
+        // As in RocketMQ, the metrics count a delayed message under its real topic only when it is delivered.
         let diverted_to = messages.first().map(|first| &first.topic);
         let diverted_to = diverted_to.filter(|topic| **topic != header.topic).cloned();
         let size = AppendSize::of(&messages);
-        let confirmation = self.storing(|store| store.append(messages))?;
+        let confirmation = self.begin_append(|store| store.append(messages))?;
         drop(removal_blocked);
         if let Some(group) = diverted_to.as_ref().and_then(|to| to.strip_prefix(DEAD_LETTER_PREFIX))
         {

@@ -79,7 +79,7 @@ impl Service {
         // This broker may have stopped being the master during the waits above.
         self.may_change()?;
         let (topic, size) = (message.topic.clone(), AppendSize::of(std::slice::from_ref(&message)));
-        let storing = self.storing(|store| store.append(vec![message]))?;
+        let storing = self.begin_append(|store| store.append(vec![message]))?;
         self.metrics.stored(&topic, size);
         self.metrics.gave_back(&first_topic, &header.group);
         if is_dead {
@@ -103,7 +103,7 @@ impl Service {
         let is_new = self.topics.get(name).is_none();
         let topic = self.topics.ensure(name, queues).await?;
         if is_new {
-            self.name_cluster.new_of_groups.add(name);
+            self.name_cluster.new_group_topics.add(name);
         }
         Ok(topic)
     }

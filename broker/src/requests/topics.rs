@@ -223,7 +223,8 @@ impl Service {
         self.name_cluster.unconfirmed.remove(name);
         self.offsets.forget(|topic, _| topic == name);
         self.offsets.flushed().await?;
-        let (deletion, copied) = self.storing(|store| store.delete_topic(name))?.stored().await?;
+        let (deletion, copied) =
+            self.begin_append(|store| store.delete_topic(name))?.stored().await?;
         // The deletion may stay in the log although the slaves never confirm it.
         self.deletions.add(name, deletion[0].physical_offset).await?;
         deletion_note::set(&self.config.data_dir, name, false).await;

@@ -28,7 +28,7 @@ impl WarningLimit {
     }
 }
 
-/// Warns of connections that were cut because of what they sent.
+/// Logs connections that were cut because of what they sent.
 #[derive(Debug, Default)]
 pub(super) struct CutWarnings(WarningLimit);
 

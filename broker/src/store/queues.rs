@@ -11,7 +11,8 @@ use signpost_remoting::message::{StoredMessage, properties};
 use super::index::{self, Key};
 use super::own::{self, Kind, QueueEnd};
 
-/// The topic in which delayed messages wait. Its queue entries hold delivery times.
+/// The topic in which delayed messages wait. As in RocketMQ, its queue entries hold delivery times by the default
+/// levels. The schedule does not use them.
 pub(crate) const SCHEDULE_TOPIC: &str = "SCHEDULE_TOPIC_XXXX";
 /// Size of an entry of a consume queue.
 pub(super) const ENTRY_BYTES: u64 = 20;

@@ -160,7 +160,7 @@ impl Reader {
             let has_gone = now.min_offset > from || now.max_offset < bounds.max_offset;
             match outcome {
                 Err(_) if has_gone && left > 0 => left -= 1,
-                // Perhaps its topic was deleted and made anew meanwhile.
+                // The topic may have been deleted and created again meanwhile, so the queue is read once more.
                 Ok((_, unreadable)) if !unreadable.is_empty() && left > 0 => left = 0,
                 Ok((batch, unreadable)) => {
                     self.0.records.note_unreadable(topic, &unreadable);

@@ -87,8 +87,8 @@ impl Store {
 
     /// Saves the confirm offset, so that consumers can read after a restart even without a master. It also
     /// notes how far the log is synced, so that a start can tell damage from an interrupted write.
-    pub(crate) async fn keep_confirmed(&self) -> Result<(), StoreError> {
-        self.in_writer(Writer::keep_confirmed).await
+    pub(crate) async fn save_confirm_offset(&self) -> Result<(), StoreError> {
+        self.in_writer(Writer::save_confirm_offset).await
     }
 }
 
@@ -150,7 +150,7 @@ impl Writer {
         marked.map_err(|error| self.log.failure.set("mark the log as trusted", &error))
     }
 
-    pub(super) fn keep_confirmed(&mut self) -> Result<(), StoreError> {
+    pub(super) fn save_confirm_offset(&mut self) -> Result<(), StoreError> {
         let Some(file) = &self.replica else { return Ok(()) };
         if self.role == WriterRole::Standalone && file.epochs.last().is_some() {
             // Before `stand_by`, and after leaving a group, the reader counts the whole log as confirmed. The group may not
@@ -190,7 +190,7 @@ impl Writer {
             return Err(StoreError::Diverged(why));
         }
         self.batch = OpenBatch::default();
-        self.make_room(piece.messages.len())?;
+        self.wait_for_checkpointer(piece.messages.len())?;
         if self.end == self.segment.end() {
             self.rotate_segment()?;
         }

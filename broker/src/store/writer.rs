@@ -80,7 +80,7 @@ pub(super) struct OpenBatch {
     /// The appends that the records belong to.
     appends: Vec<AppendRequest>,
     messages: usize,
-    /// Up to this number of messages, [`Writer::make_room`] need not check again.
+    /// Up to this number of messages, [`Writer::wait_for_checkpointer`] need not check again.
     messages_max: usize,
     /// When its first append was added. This is the store timestamp of all its messages.
     store_time_ms: i64,
@@ -121,7 +121,7 @@ impl Writer {
         let is_working = self.log.failure.check().is_ok();
         if self.replica.is_some() || self.role != WriterRole::Standalone {
             // A replicated log gets no final mark, because it must stay identical on all members.
-            if is_working && let Err(error) = self.keep_confirmed() {
+            if is_working && let Err(error) = self.save_confirm_offset() {
                 tracing::warn!(%error, "cannot note the confirm offset; nothing is lost");
             }
         } else if is_working
@@ -139,7 +139,7 @@ impl Writer {
     /// Adds an append's records to the batch. If this segment has no room for them, the next one is begun first.
     fn add(&mut self, mut append: AppendRequest) {
         let messages = append.pending.messages.len();
-        if let Err(error) = self.may_append().and_then(|()| self.make_room(messages)) {
+        if let Err(error) = self.may_append().and_then(|()| self.wait_for_checkpointer(messages)) {
             return refuse(&self.log, append, error);
         }
         if !self.segment.fits(self.end + self.batch.buffer.len() as u64, append.pending.bytes) {
@@ -199,14 +199,14 @@ impl Writer {
 
     /// Waits for the checkpointer if too many entries are only in memory, or if files of a deleted topic still exist: a new
     /// topic of the same name would use the same paths.
-    pub(super) fn make_room(&mut self, messages: usize) -> Result<(), StoreError> {
+    pub(super) fn wait_for_checkpointer(&mut self, messages: usize) -> Result<(), StoreError> {
         if self.batch.messages + messages <= self.batch.messages_max {
             return Ok(());
         }
-        let (mut is_full, mut has_deleted) = self.look_for_room(messages);
+        let (mut is_full, mut has_deleted) = self.check_unwritten_limit(messages);
         if is_full {
             self.flush_batch();
-            (is_full, has_deleted) = self.look_for_room(messages);
+            (is_full, has_deleted) = self.check_unwritten_limit(messages);
         }
         let task = match has_deleted {
             true => Task::Checkpoint,
@@ -223,7 +223,7 @@ impl Writer {
     }
 
     /// Returns whether `unwritten_max` would be exceeded, and whether files of a deleted topic still exist.
-    fn look_for_room(&mut self, messages: usize) -> (bool, bool) {
+    fn check_unwritten_limit(&mut self, messages: usize) -> (bool, bool) {
         let queues = self.derived.queues.read();
         let (unwritten, has_deleted) = (queues.unwritten, !queues.deleted.is_empty());
         // Only the writer increases `unwritten` or adds deleted topics, so the computed room cannot shrink unnoticed.

@@ -83,9 +83,9 @@ async fn changes_are_finished_though_their_caller_leaves_and_the_broker_stops() 
         std::net::TcpStream::connect(stage.broker.addr()).unwrap().write_all(&frames).unwrap();
         soon("it has begun", async || tool.show(table, &[]).await.contains(&entry) == exists).await;
     }
-    // The first release does not read these files, so a stop must move their changes into the tables.
+    // A stop must move these changes into the tables, because the first release reads no such files.
     let are_empty = |data: &Path| {
-        for name in ["topics.changes", "subscriptionGroup.changes"] {
+        for name in ["topics.changes", "subscriptionGroup.changes", "deletedTopics.changes"] {
             assert_eq!(std::fs::read_to_string(data.join(name)).unwrap(), "");
         }
     };
