@@ -20,12 +20,14 @@ clusterId: production
 clusterDomain: cluster.local
 
 # Further options of `signpost namesrv`, such as `lease-ttl: 60s` or `peer-tls: tls`.
+# Do not change the ports: probes, Services and peers use the default ones.
 options:
   log-format: json
 
 # A Secret with ca.crt, secrets.key, and N.crt and N.key for each replica N. Empty: no TLS.
 tlsSecret: ""
 
+# Kubernetes does not let an upgrade change these two values.
 storage:
   size: 1Gi
   # Empty: the default class. Each write waits for a sync of two volumes, so choose a fast one.

@@ -1,7 +1,7 @@
-{{/* The name of all objects. A pod's label has it with 11 more characters, and may have 63. */}}
+{{/* The name of all objects. A pod's label has it with 11 more characters, and may have 63. A Service's name has no dots. */}}
 {{- define "signpost.name" -}}
 {{- $name := ternary .Release.Name (printf "%s-signpost" .Release.Name) (contains "signpost" .Release.Name) -}}
-{{- $name | trunc 52 | trimSuffix "-" -}}
+{{- $name | replace "." "-" | trunc 52 | trimSuffix "-" -}}
 {{- end -}}
 
 {{/* The labels by which pods are selected. */}}
