@@ -78,8 +78,10 @@ pub enum WatchError {
          all; use several watches"
     )]
     TooMany,
-    /// The name service would refuse this name.
-    #[error("{0:?} is no topic: expected 1 to 255 letters, digits, and any of % | - _")]
+    /// RocketMQ would refuse this name.
+    #[error(
+        "{0:?} is no topic that can be watched: expected 1 to 255 letters, digits, and any of % | - _"
+    )]
     BadTopic(String),
 }
 

@@ -57,7 +57,8 @@ pub(crate) struct Renewed {
     pub(crate) index: Index,
 }
 
-/// A stock broker repeats what it has registered before.
+/// Asks the leader to renew a stock broker's lease, for a repeated registration, a heartbeat or a query of the data
+/// version.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct StockRenewal {
     pub(crate) key: BrokerKey,
@@ -67,12 +68,13 @@ pub(crate) struct StockRenewal {
     pub(crate) content_digest: Option<u64>,
 }
 
-/// The answer to a repeated registration.
+/// The leader's answer to a [`StockRenewal`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum StockRenewalAnswer {
     /// The registration is unchanged, and the lease was renewed. `master` is the same as in [`Registered`].
     Unchanged { master: Option<(String, String)> },
-    /// The registration has changed or ended, or its expiry is being decided.
+    /// The leader needs the whole registration. It has changed or ended, its expiry is being decided, the leader's term
+    /// has changed, or the caller has lost its permission.
     CompareAnew,
 }
 

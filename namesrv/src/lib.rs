@@ -17,7 +17,7 @@
 //! | [`http`] | the HTTP API |
 //! | [`gateway`] | RocketMQ's own protocol, for stock brokers, clients and tools |
 //! | [`service`] | accepts calls on every replica, and forwards to the leader what only the leader can do |
-//! | `registrar` | registrations are compared, and only what differs is proposed |
+//! | `registrar` | the leader's methods of `NameService` that compare a registration, and propose only what differs |
 //! | `lessor` | heartbeats, leases and their expiry |
 //! | `liveness` | whether a broker's process is still there, by its connections and its port |
 //! | `topics` | changes topics in the routes and on the brokers; keeps deleted topics out of registrations |

@@ -89,7 +89,7 @@ impl Assembly {
             rounds,
             published,
             lessor,
-            registering: KeyedLocks::new(REGISTRATIONS_WAITING_MAX, "registrations"),
+            registration_locks: KeyedLocks::new(REGISTRATIONS_WAITING_MAX, "registrations"),
             proposals,
             alarms,
             access,

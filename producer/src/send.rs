@@ -30,9 +30,9 @@ use crate::outgoing::Outgoing;
 use crate::producer::ProducerState;
 use crate::queues::Destination;
 
-/// The minimum time left for starting an attempt, capped at a tenth of the timeout. With less, the deadline could interrupt
-/// the attempt and leave its outcome unknown. So a send then stops waiting for permits, and retries only if an earlier
-/// outcome is unknown already.
+/// An attempt that starts just before the deadline may be interrupted, and then its outcome is unknown. So a send stops
+/// waiting for permits and stops retrying this long before its deadline (at most a tenth of `send_timeout`). If an
+/// earlier outcome is already unknown, it retries until the deadline.
 const ATTEMPT_TIME_MIN: Duration = Duration::from_millis(250);
 /// The pause before each attempt after the third. Without it, a large number of retries would be a busy loop.
 const RETRY_PAUSE: Duration = Duration::from_millis(10);

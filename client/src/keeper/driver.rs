@@ -273,7 +273,7 @@ async fn perform(
 }
 
 /// Whether the live registration was made by one of these processes. It probes with heartbeats for an unused epoch. The
-/// answer is `moved` for the registered process, 410 for a newer one, and the error `superseded` for an older one.
+/// answer is `moved` if the probed incarnation is the registered one, 410 if it is higher, and `superseded` if it is lower.
 async fn is_registered_as_one_of(
     client: &Client,
     broker: &BrokerIdentity,

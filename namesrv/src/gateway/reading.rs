@@ -63,7 +63,7 @@ impl Shared {
     }
 
     /// Whether stock clients get a local answer instead of this error. They do if no quorum confirms the read,
-    /// unless this replica was removed, has no data yet, or is stopping.
+    /// unless this replica is no member, has no data yet, or is stopping.
     fn falls_back_on(&self, error: &ServiceError) -> bool {
         self.config.reads == RemotingReads::Fallback
             && (error.lacks_leader() || matches!(error, ServiceError::Overloaded { .. }))

@@ -26,8 +26,8 @@ use crate::routes::command::{BrokerKey, Expire, ExpiryCause, RouteCommand, Route
 /// Two pauses, two rounds and a commit must fit into these 2 s.
 const SCAN_INTERVAL_MAX: Duration = Duration::from_millis(800);
 
-/// One scan or inquiry proposes at most this many expiries at once. Further expiries wait for their turn, but their leases
-/// are already marked as expiring.
+/// One scan, or one check for ended processes, proposes at most this many expiries at once. Further expiries wait for
+/// their turn, but their leases are already marked as expiring.
 pub(super) const PROPOSALS_AT_ONCE: usize = 256;
 
 impl Lessor {
@@ -37,8 +37,8 @@ impl Lessor {
     pub(crate) async fn run_scanner(self: Arc<Self>, is_registering: impl Fn(&BrokerKey) -> bool) {
         let mut pause = self.timings.first_scan;
         loop {
-            // Missed scans are skipped. Otherwise, after a pause of this process, two scans in
-            // quick succession would find a lease overdue twice before its broker could renew it.
+            // The scanner sleeps between scans, and does not make up for missed ones. Otherwise, after a pause of this
+            // process, two scans in quick succession would find a lease overdue twice before its broker could renew it.
             sleep(pause).await;
             self.scan(&is_registering).await;
             pause = self.timings.scan_interval.min(SCAN_INTERVAL_MAX).min(self.ttl_min() / 8);

@@ -129,16 +129,16 @@ impl Lessor {
     ///
     /// # Errors
     /// No quorum answered in time. No lease was renewed.
-    pub(crate) async fn renew_unchanged(
+    pub(crate) async fn renew_stock_leases(
         &self,
         renewals: &[StockRenewal],
         deadline: Instant,
     ) -> Result<Vec<StockRenewalAnswer>, ServiceError> {
         let round = self.rounds.confirm_early(deadline).await?;
-        renewals.iter().map(|renewal| self.renew_repeat(&round, renewal)).collect()
+        renewals.iter().map(|renewal| self.renew_stock_lease(&round, renewal)).collect()
     }
 
-    fn renew_repeat(
+    fn renew_stock_lease(
         &self,
         round: &Round,
         repeat: &StockRenewal,

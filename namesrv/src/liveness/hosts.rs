@@ -20,9 +20,9 @@ impl NameService {
         is_same_host_for_all_replicas(host, &self.log.watch().borrow())
     }
 
-    /// Records the host at which replicas may connect to this broker, replacing the previous one. The host is the
-    /// source of an HTTP registration (even a refused one) or of a successful heartbeat, or another replica has
-    /// reported it ([`Request::CallableAt`], or the answer to a probe).
+    /// Records the host at which replicas may connect to this broker, replacing the previous one. This replica learns
+    /// the host from the source address of an HTTP registration (even a refused one) or of a successful heartbeat. It
+    /// also learns it from other replicas ([`Request::CallableAt`], or the answer to a probe).
     pub(crate) fn record_broker_host(&self, key: &BrokerKey, host: Option<IpAddr>) {
         let Some(host) = host else { return };
         let view = self.published.load();

@@ -256,8 +256,8 @@ impl Proposer {
             // A definite refusal is better than a proposal with an unknown outcome.
             return Err(Unavailable::NoQuorum.into());
         }
-        let is_named = self.published.peek().tables.cluster_version() >= ACCESS_VERSION;
-        let command = match is_named {
+        let entry_names_caller = self.published.peek().tables.cluster_version() >= ACCESS_VERSION;
+        let command = match entry_names_caller {
             true => RouteCommand::By {
                 caller: caller.clone(),
                 time_ms: wall_clock_ms(),

@@ -248,8 +248,9 @@ impl Reads {
         });
     }
 
-    /// Tables as fresh as the read asks for. With `topics`, they may be early tables. Then other topics, and the content
-    /// of the registration that is being applied, may be out of date.
+    /// Returns tables that are as fresh as `read` asks for. If `topics` is `None`, they are the published tables. If it
+    /// is a list, even an empty one, they may be early tables. In those, unlisted topics and the content of the
+    /// registration that is being applied may be out of date.
     ///
     /// # Errors
     /// This replica was removed or has no data yet, it has found no leader or quorum in time, or it has not reached

@@ -29,8 +29,8 @@ const TRIES_MAX: usize = 16;
 impl NameService {
     /// Registers a broker with its whole content. One registration of a broker is compared at a time.
     ///
-    /// `former` is set only for a stock broker's first registration on a connection. It is the epoch that the broker
-    /// last renewed over an earlier connection to the same replica.
+    /// `former` is set only for a stock broker that has not yet registered successfully on this connection. It is the
+    /// epoch that the broker last renewed over an earlier connection to the same replica.
     ///
     /// If `former` is still the live epoch and the address is the same, the broker has restarted or reconnected, so it gets
     /// a new epoch. `former` must still be live, because a stock broker's connections to different replicas would otherwise
@@ -49,7 +49,7 @@ impl NameService {
         deadline: Instant,
     ) -> Result<Compared, ServiceError> {
         self.check_registration(register)?;
-        let _guard = self.registering.lock(&register.key, deadline).await?;
+        let _guard = self.registration_locks.lock(&register.key, deadline).await?;
         let (term, _no_deletion) = self.hold_off_deletions(deadline).await?;
         // A proposal needs no further round, because it is checked again when it is applied. An answer without a
         // proposal needs a round first, which confirms that this replica leads and that its tables are up to date.
@@ -136,7 +136,7 @@ impl NameService {
         patch: &Patch,
         deadline: Instant,
     ) -> Result<Patched, ServiceError> {
-        let _guard = self.registering.lock(&patch.key, deadline).await?;
+        let _guard = self.registration_locks.lock(&patch.key, deadline).await?;
         let (term, _no_deletion) = self.hold_off_deletions(deadline).await?;
         for _ in 0..TRIES_MAX {
             let round = self.rounds.confirm_as_leader(deadline).await?;
@@ -255,7 +255,8 @@ fn with_next_incarnation_if_reconnected<'a>(
 /// controller mode starts with its stored state version, and lowers it to 0 with its next change. Without this rule, its
 /// later registrations would be ignored as older.
 ///
-/// This rule and the next are the leader's alone, so that `apply` gives the same result in every release.
+/// Only the leader uses this function and `refuse_former_role`. `apply` does not, so that it gives the same result in
+/// every release.
 fn with_live_state_version<'a>(tables: &RouteTables, register: &'a Register) -> Cow<'a, Register> {
     let live = tables.registration(&register.key).filter(|live| {
         let (old, new) = (live.data_version, register.data_version);

@@ -265,11 +265,11 @@ async fn repeats_are_answered_one_by_one_in_one_call() {
     let anew = StockRenewalAnswer::CompareAnew;
     let caller = scene.operator();
     let asked = renewals.into_iter().map(|renewal| caller.renewal(renewal)).collect();
-    let answers = scene.service.renew_unchanged(asked, deadline).await;
+    let answers = scene.service.renew_stock_leases(asked, deadline).await;
     let expected = vec![unchanged.clone(), unchanged, anew.clone(), anew.clone(), anew];
     assert_eq!(answers, Ok(expected));
     scene.log.set_rounds(Rounds::Hold);
     let asked = vec![caller.renewal(renewal(epoch, None))];
-    let refused = scene.service.renew_unchanged(asked, deadline).await;
+    let refused = scene.service.renew_stock_leases(asked, deadline).await;
     assert_eq!(refused, Err(Unavailable::NoQuorum.into()));
 }

@@ -3,7 +3,7 @@
 //! | module | holds |
 //! | --- | --- |
 //! | [`command`] | what is proposed, and what applying it answers; the types of names |
-//! | `apply` | **the one place where the tables change** |
+//! | `apply` | **the entry point for every command**; it calls the command's rules |
 //! | `tables`, `row` | the tables and what can be asked of them; their rows |
 //! | `admission` | whether a write may be made, for `apply` and for the leader's check |
 //! | `content` | what a broker registered last, as hashes, and how a new registration differs |

@@ -22,7 +22,7 @@ impl NameService {
         self.spawn(Arc::clone(self).run_first_catch_up());
         let this = Arc::clone(self);
         self.spawn(
-            Arc::clone(&self.lessor).run_scanner(move |key| this.registering.is_in_use(key)),
+            Arc::clone(&self.lessor).run_scanner(move |key| this.registration_locks.is_in_use(key)),
         );
         self.spawn(Arc::clone(self).run_rounds());
         self.spawn(Arc::clone(self).run_address_updates());

@@ -98,7 +98,7 @@ impl AdmittedCaller {
         self.service.call(Some(&self.caller), request, deadline).await
     }
 
-    /// A renewal in this caller's name, for [`NameService::renew_unchanged`].
+    /// A renewal in this caller's name, for [`NameService::renew_stock_leases`].
     pub(crate) fn renewal(&self, renewal: StockRenewal) -> RenewalWithIdentity {
         RenewalWithIdentity { identity: self.caller.identity.clone(), renewal }
     }
@@ -120,7 +120,7 @@ impl AdmittedCaller {
 impl NameService {
     /// Renews the leases of brokers whose registrations are unchanged. Returns one answer for each renewal, in the same
     /// order.
-    pub(crate) async fn renew_unchanged(
+    pub(crate) async fn renew_stock_leases(
         self: &Arc<Self>,
         asked: Vec<RenewalWithIdentity>,
         deadline: Instant,
@@ -148,11 +148,11 @@ impl NameService {
         request: Request,
         deadline: Instant,
     ) -> Reply {
-        let (is_named, operation) = (caller.is_some(), operation_of(&request));
+        let (has_caller, operation) = (caller.is_some(), operation_of(&request));
         let caller = self.judge(caller, &request)?;
         let answer = planted::execute(self, &caller, request, deadline).await?;
         match operation {
-            Some(operation) if is_named => log_change(&caller, &operation),
+            Some(operation) if has_caller => log_change(&caller, &operation),
             Some(operation) => {
                 tracing::info!(operation, "the cluster was changed at a replica's request")
             }
@@ -216,9 +216,11 @@ impl NameService {
                 self.lessor.heartbeat(&heartbeat, deadline).await?.into()
             }
             Request::RenewUnchanged(renewals) => {
-                self.lessor.renew_unchanged(&renewals, deadline).await?.into()
+                self.lessor.renew_stock_leases(&renewals, deadline).await?.into()
             }
-            Request::RenewWithIdentity(asked) => self.renew_asked(asked, deadline).await?.into(),
+            Request::RenewWithIdentity(asked) => {
+                self.renew_if_allowed(asked, deadline).await?.into()
+            }
             Request::Unregister(unregister) => {
                 write(RouteCommand::Unregister(unregister)).await?.into()
             }
@@ -321,7 +323,7 @@ impl NameService {
 
     /// Renews the leases of the brokers whose callers still have the right to do so. The other brokers are told to
     /// register again, and that registration is then refused with the reason.
-    async fn renew_asked(
+    async fn renew_if_allowed(
         &self,
         asked: Vec<RenewalWithIdentity>,
         deadline: Instant,
@@ -332,7 +334,7 @@ impl NameService {
             allowed.push(is_allowed);
             renewals.extend(is_allowed.then_some(renewal));
         }
-        let mut answers = self.lessor.renew_unchanged(&renewals, deadline).await?.into_iter();
+        let mut answers = self.lessor.renew_stock_leases(&renewals, deadline).await?.into_iter();
         let answer = |allowed: bool| if allowed { answers.next() } else { None };
         let answers = allowed.into_iter().map(answer);
         Ok(answers.map(|answer| answer.unwrap_or(StockRenewalAnswer::CompareAnew)).collect())

@@ -127,7 +127,7 @@ impl NameService {
         let remaining = deadline.saturating_duration_since(Instant::now());
         let remaining_ms = milliseconds(remaining - (remaining / 10).min(REPLY_MARGIN_MAX));
         let Ok(bytes) = encode(&Envelope { remaining_ms, request }) else {
-            let what = "bytes of a forwarded call".into();
+            let what = "a forwarded call, in bytes,".into();
             return Ok(Err(ServiceError::TooLarge { what, limit: codec::RECORD_BYTES_MAX }));
         };
         let reply = self.log.call(to, bytes, deadline).await?;

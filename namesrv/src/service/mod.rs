@@ -1,7 +1,7 @@
 //! The name service as the HTTP API and the gateway for RocketMQ's protocol call it.
 //!
-//! Every replica accepts every call. Reads are answered here ([`NameService::reads`]). Other calls take three steps:
-//! `access` admits the caller, `forwarding` takes the call to the leader, and `calls` executes it there.
+//! Every replica accepts every call. A replica answers reads itself ([`NameService::reads`]). Other calls take three
+//! steps: `access` admits the caller, `forwarding` takes the call to the leader, and `calls` executes it there.
 //!
 //! | file | holds |
 //! | --- | --- |
@@ -78,7 +78,7 @@ pub struct NameService {
     pub(crate) reads: Reads,
     pub(crate) lessor: Arc<Lessor>,
     /// The leader compares one registration of a broker at a time.
-    pub(crate) registering: KeyedLocks<BrokerKey>,
+    pub(crate) registration_locks: KeyedLocks<BrokerKey>,
     pub(crate) proposals: Proposer,
     pub(crate) alarms: Arc<Alarms>,
     pub(crate) access: AccessControl,

@@ -225,7 +225,7 @@ async fn leases_are_renewed_although_reads_have_reached_their_limit() {
     let refused = service.group_states(None, deadline).await;
     assert_eq!(refused, Err(ServiceError::overloaded("reads waiting for a quorum")));
     scene.operator().heartbeat(heartbeat(epoch), deadline).await.expect("a heartbeat");
-    service.lessor.renew_unchanged(&[], deadline).await.expect("the renewals of stock brokers");
+    service.lessor.renew_stock_leases(&[], deadline).await.expect("the renewals of stock brokers");
     register().await.expect("an unchanged registration");
     let _heartbeat = service.rounds.heartbeat_limit.acquire().expect("the only place");
     let refused = scene.operator().heartbeat(heartbeat(epoch), deadline).await.err();

@@ -9,8 +9,8 @@
 //! | `renewals` | heartbeats, data versions (322) and repeated registrations: sent to the leader, many in one call |
 //! | `watch` | closes the connections of expired brokers |
 //!
-//! A broker sends its whole registration to every replica every 30 s. The first one on a connection is parsed here and
-//! compared at the leader. If the leader finds it unchanged, this replica keeps its hash, with the epoch and the
+//! A broker sends its whole registration to every replica every 30 s. This replica parses each one, and the leader
+//! compares it, until the leader finds one unchanged. Then this replica keeps its hash, with the epoch and the
 //! content digest. When the same bytes arrive again, they are not parsed: only key, epoch and digest go to the leader.
 //! The leader renews the lease if key and epoch are still registered. The digest only decides whether the registration
 //! must be parsed and compared again.
@@ -76,7 +76,7 @@ struct PendingRegistration {
 pub(super) fn register(Admitted { shared, connection, caller, request }: Admitted<'_>) -> Handled {
     let limit = shared.service.config.limits.registration_bytes;
     if request.body.len() > limit {
-        let (what, limit) = ("bytes of this registration".into(), limit as u64);
+        let (what, limit) = ("this registration, in bytes,".into(), limit as u64);
         return Err(ServiceError::TooLarge { what, limit });
     }
     let header = RegisterBrokerHeader::from_ext(&request.ext)?;
@@ -216,7 +216,8 @@ impl Registrations {
                 self.registered(compared.registered.master)
             }
             Ok(Err(error)) => unreadable(&error),
-            // A broker that became master later holds this name and id, or this address. RocketMQ answers with success, and does nothing.
+            // The registration is out of date: a more recent master has this name and id, or this address. Like
+            // RocketMQ, this replica ignores it and answers with success.
             Err(ServiceError::LiveElsewhere { address }) => {
                 tracing::warn!(
                     broker = %key.name, cluster = %key.cluster, id = key.id, holder = %address,

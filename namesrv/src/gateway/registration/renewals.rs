@@ -205,7 +205,7 @@ pub(super) async fn send_all(service: Arc<NameService>, mut queue: mpsc::Receive
     let mut batch = Vec::new();
     while queue.recv_many(&mut batch, BATCH_MAX).await > 0 {
         let (renewals, senders): (Vec<_>, Vec<_>) = batch.drain(..).unzip();
-        let call = service.renew_unchanged(renewals, Instant::now() + timeout);
+        let call = service.renew_stock_leases(renewals, Instant::now() + timeout);
         // A panic must fail only this batch, and not end this task.
         let interrupted = |_| Err(ServiceError::unknown("the renewal was interrupted"));
         let answered = AssertUnwindSafe(call).catch_unwind().await.unwrap_or_else(interrupted);

@@ -88,7 +88,7 @@ async fn a_removed_credential_is_refused_by_the_leader_although_the_called_repli
     pair.leader.by_operator().change_access(removal_of_ops(), deadline).await.expect("removed");
     let renewal = || StockRenewal { key: master("a"), epoch, content_digest: None };
     let asked = vec![caller.renewal(renewal()), pair.follower.by_operator().renewal(renewal())];
-    let renewed = pair.follower.renew_unchanged(asked, deadline).await.expect("answered");
+    let renewed = pair.follower.renew_stock_leases(asked, deadline).await.expect("answered");
     let unchanged = StockRenewalAnswer::Unchanged { master: None };
     assert_eq!(renewed, [StockRenewalAnswer::CompareAnew, unchanged]);
     let refused = caller.heartbeat(heartbeat(epoch), deadline).await.expect_err("removed");
