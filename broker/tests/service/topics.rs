@@ -75,6 +75,7 @@ async fn changes_are_finished_though_their_caller_leaves_and_the_broker_stops() 
         (command(17, &topic_fields("U", "1", "6")), topic("U"), true),
         (command(200, &[]).with_body(r#"{"groupName":"g"}"#), group("g"), true),
         (command(207, &[("groupName", "g")]), group("g"), false),
+        (command(215, &[("topic", "U")]), topic("U"), false),
         (command(215, &[("topic", "T")]), topic("T"), false),
     ] {
         let (tool, mut frames) = (stage.client("c"), frames(&[change]));
