@@ -1,5 +1,5 @@
-//! Serves the metrics with `GET /metrics`. It limits the number of connections. With axum's own `serve`, idle ones
-//! could use up the files that the commit log needs.
+//! Serves the metrics with `GET /metrics`. It limits the number of connections. With axum's own `serve`, idle
+//! connections could use up the file descriptors that the commit log needs.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
@@ -25,7 +25,7 @@ use crate::service::Service;
 /// The content type of OpenMetrics.
 const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
-/// A further connection closes the oldest one.
+/// The most connections that stay open. One more closes the oldest.
 const CONNECTIONS_MAX: usize = 32;
 
 /// Serves until the token is cancelled. Connections end a moment later, and must not keep the broker's state meanwhile.

@@ -8,7 +8,8 @@
 //! commands were committed, every linearizable read would have to wait until they were applied too. The later commands
 //! lose little by waiting, because they cannot be applied before the long one anyway.
 //!
-//! Short and urgent commands may overtake long ones that still wait. So concurrent commands enter the log in no fixed order.
+//! Short commands may overtake long ones that still wait. Among the long ones, urgent commands go first. So concurrent
+//! commands enter the log in no fixed order.
 
 pub(crate) mod queue;
 

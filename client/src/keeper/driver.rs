@@ -117,8 +117,8 @@ impl Driver {
         self.lease.incarnation_stored(stored.is_ok());
     }
 
-    /// Sends a request, and the heartbeats that become due during a registration or a patch. Commands are obeyed
-    /// meanwhile: leaving abandons the request, unless it is a registration.
+    /// Sends a request, and the heartbeats that become due during a registration or a patch. Meanwhile it also handles
+    /// each [`Command`]. After [`Command::Leave`] it stops waiting for the reply, unless the request is a registration.
     async fn send(&mut self, outgoing: Outgoing) {
         let (client, broker, origin) = (&self.client.clone(), &self.broker.clone(), self.origin);
         let (former, ttl) = (&self.disk.former(), self.lease.ttl);

@@ -266,7 +266,8 @@ impl Lease {
     /// Takes the reply to the request of the last step.
     pub(crate) fn replied(&mut self, now: Duration, reply: Reply) {
         let Some((kind, sent_at)) = self.in_flight.take() else { return };
-        // `Stale` may answer the repeat of a registration that was executed.
+        // The broker may be registered even after `Stale`: an earlier attempt may have been applied, and only the retry
+        // refused.
         self.may_be_registered |= matches!(
             (&kind, &reply),
             (SentRequest::Register, Reply::Refused(Refusal::Unknown | Refusal::Stale(_)))

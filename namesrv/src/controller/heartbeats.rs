@@ -91,7 +91,7 @@ pub(crate) struct Heard {
     pub(crate) is_stopping: bool,
     /// Where the member's log ended before this process started. It is forgotten when the length of the log changes.
     pub(crate) before_start: Option<Progress>,
-    /// The latest log that its last connection has reported. It differs from the present one if this process has cut its log.
+    /// The highest epoch and length that its last connection has reported. It is above the present log after a cut.
     pub(crate) before_cut: Option<Progress>,
 }
 

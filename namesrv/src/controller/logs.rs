@@ -83,7 +83,8 @@ impl GroupEvidence {
     }
 
     /// This member's record, without an incomplete message that it has cut since. A stock slave copies its log in blocks,
-    /// and cuts such a message when it loses its master. That is no loss, because the message was never acknowledged.
+    /// and cuts such a message when it loses its master. That is no loss, because the slave has not acknowledged the
+    /// message. Any cut below the size of the largest message is taken for such a cut.
     fn recorded_log(&self, group: &Group, id: u64) -> Option<Progress> {
         let recorded = *group.logs.get(&id)?;
         let is_whole =
@@ -92,7 +93,7 @@ impl GroupEvidence {
         let cut = same_process.and_then(|heard| heard.beat.progress).filter(|log| {
             log.epoch == recorded.epoch
                 && (1..MESSAGE_BYTES_MAX).contains(&recorded.max_offset.saturating_sub(log.max_offset))
-                // Otherwise it may have cut whole messages, to fit a master that has lost them.
+                // If the master has lost messages, the slave may have cut whole ones to fit it.
                 && group.master().is_some_and(|master| master == id || is_whole(master))
         });
         cut.or(Some(recorded))

@@ -287,7 +287,8 @@ impl Lessor {
             return;
         }
         // `lag` estimates how old these changes are, so that the brake can ignore old removals. They were committed after
-        // the last confirmed round began, and a round is normally up to one interval old.
+        // the last confirmed round began, so they are at most as old as that round. One interval is subtracted, because
+        // the last round can be that old even on a replica that is up to date.
         let lag = self.rounds.quorum_age().unwrap_or(Duration::MAX).saturating_sub(ROUND_INTERVAL);
         self.state.lock().observe(changes, tables, lag, Instant::now());
     }

@@ -33,8 +33,8 @@ impl NameService {
     /// epoch that the broker last renewed over an earlier connection to the same replica.
     ///
     /// If `former` is still the live epoch and the address is the same, the broker has restarted or reconnected, so it gets
-    /// a new epoch. `former` must still be live, because a stock broker's connections to different replicas would otherwise
-    /// keep replacing each other's epochs.
+    /// a new epoch. If `former` is no longer the live epoch, it is ignored. Otherwise a stock broker's connections to
+    /// different replicas would keep replacing each other's epochs.
     ///
     /// [`Topics::without_deleted`](crate::topics::Topics::without_deleted) explains `can_receive_deletions`.
     ///

@@ -13,7 +13,7 @@
 //! | [`group`], `groups` | the rules of broker groups; what an election does to routes |
 //! | `history`, `events` | the last changes, and what is said of each |
 //! | `pace`, `early` | commands with many topics are applied in steps, and readers see their result early |
-//! | `write` | one setter for each kind of row, which keeps digest, index and changes in step |
+//! | `write` | one setter for each kind of row; each also updates the digest, the lookup table by broker name, and the list of changes |
 //! | `removed` | what is remembered of brokers and topics that are gone |
 //! | `changes` | what has changed since the last publication |
 //! | `route` | the answer to "where is this topic?" |

@@ -1,5 +1,6 @@
-//! One setter for each kind of row. It keeps the digest, the derived index and the changes in step. The setters of
-//! KV, group, drain and access rows are in their own files. The rules of RocketMQ are elsewhere.
+//! One setter for each kind of row. Each also updates the digest, the lookup table by broker name
+//! (`RouteTables::names`), and the list of changes. The setters of KV, group, drain and access rows are in their own
+//! files. The rules of RocketMQ are elsewhere.
 //!
 //! A setter that finds the same row changes nothing, not even `modified`.
 
