@@ -295,7 +295,7 @@ fn the_recorded_logs_outlast_the_heartbeats_and_allow_what_a_slave_must_cut() {
 #[test]
 fn a_running_slave_may_cut_an_incomplete_message_that_is_in_its_record() {
     const MIB: i64 = 1 << 20;
-    let logs = [(1, log(9 * MIB)), (2, log(8 * MIB))].into();
+    let logs = [(1, log(9 * MIB)), (2, log(8 * MIB)), (3, log(9 * MIB))].into();
     let group = after(&group(), GroupChange::RecordLogs { master_epoch: 1, logs });
     for (connection, slave, master, has_lost, why) in [
         (7, 8 * MIB - 304, 9 * MIB, false, "it has cut an incomplete message"),
